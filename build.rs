@@ -1,4 +1,4 @@
-//! Tells `ringmain --version` from which commit the program is built, where that is known.
+//! Passes the commit that the program is built from, if known, to `ringmain --version`.
 
 use std::env;
 use std::fs;
@@ -8,21 +8,21 @@ use std::process::Command;
 fn main() {
     let version = env::var("CARGO_PKG_VERSION").unwrap_or_default();
     println!("cargo::rerun-if-changed=build.rs");
-    // Who works on the broker would compile it anew after every commit.
+    // Only for release builds: developers would otherwise recompile the broker after every commit.
     let is_for_users = env::var("PROFILE").is_ok_and(|profile| profile == "release");
     let commit = if is_for_users { commit() } else { None };
     let version = commit.map_or(version.clone(), |commit| format!("{version} ({commit})"));
     println!("cargo::rustc-env=RINGMAIN_VERSION={version}");
 }
 
-/// The start of its hash, and its day. Sources that are not a clone of their own, as in a package, have none.
+/// Returns the commit's short hash and date, or `None` if the sources are not the root of a git clone, as in a package.
 fn commit() -> Option<String> {
     let root = env::var("CARGO_MANIFEST_DIR").ok()?;
     let top = git(&["rev-parse", "--show-toplevel"])?;
     if fs::canonicalize(top).ok()? != fs::canonicalize(root).ok()? {
         return None;
     }
-    // Every commit and every change of branches is noted there, unless git was told not to.
+    // Git records every commit and branch switch in this reflog, unless that is disabled.
     let noted = git(&["rev-parse", "--git-path", "logs/HEAD"])?;
     if Path::new(&noted).exists() {
         println!("cargo::rerun-if-changed={noted}");

@@ -1,5 +1,5 @@
-//! A service that takes orders for `worker`: a line `CUSTOMER ORDER` on port 7100 is answered when the order is on stable storage.
-//! First: `ringmain serve` and `ringmain topic create orders --partitions 12`. Its one argument is the brokers.
+//! A service that takes orders for `worker`. It responds to a line `CUSTOMER ORDER` on port 7100 once the order is on stable storage. First
+//! run `ringmain serve` and `ringmain topic create orders --partitions 12`. The only argument is the list of brokers.
 
 use std::error::Error;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
 const LINE_BYTES_MAX: u64 = 4096;
-/// Further callers wait until one of these has its answer.
+/// Maximum number of concurrent callers. Further callers wait until one has its response.
 const CALLERS_MAX: usize = 1000;
 
-/// Takes orders until `stop` is ready, and answers those that it has.
+/// Accepts orders until `stop` completes, then responds to those in progress.
 pub(crate) async fn run(
     brokers: &str,
     listener: TcpListener,
@@ -24,7 +24,7 @@ pub(crate) async fn run(
     let client = Client::connect(brokers, ClientConfig::default())
         .await?
         .with_circuit_breaker(CircuitBreaker::default());
-    // A caller would rather hear of a failure than wait for minutes.
+    // Fail fast: a caller prefers an error to waiting for minutes.
     let producer = client
         .producer(ProducerConfig { delivery_timeout: Duration::from_secs(3), ..ProducerConfig::default() });
     let (mut stop, mut callers) = (std::pin::pin!(stop), JoinSet::new());
@@ -53,8 +53,8 @@ async fn serve(mut caller: TcpStream, producer: Producer) -> std::io::Result<()>
     caller.write_all(answer.as_bytes()).await
 }
 
-/// The first `await` puts the order into the buffer, the second one waits for the broker. With the customer as the key, each customer's
-/// orders keep their order.
+/// The first `await` buffers the order and the second waits for the broker. Using the customer as the key keeps each customer's orders in
+/// sequence.
 async fn take(producer: &Producer, customer: &str, order: &str) -> Result<Delivered, ClientError> {
     producer.send("orders", &ProduceRecord::new(order).key(customer)).await?.await
 }

@@ -1,9 +1,9 @@
-//! Workers that share the orders of a topic, with tokio: run it twice, and stop one. First: `ringmain serve`, `ringmain topic create
-//! orders --partitions 4`, and some orders.
+//! Workers that divide the orders of a topic among themselves, with tokio: run it twice, then stop one. First run `ringmain serve` and
+//! `ringmain topic create orders --partitions 4`, and produce some orders.
 
 use ringmain_client::{Client, ClientConfig, ClientError, GroupConfig, RebalanceKind};
 
-/// Works through `count` orders at `address`, as one of the group `billing`.
+/// Processes `count` orders from the broker at `address` as a member of the group `billing`.
 pub(crate) async fn run(address: &str, count: usize) -> Result<(), ClientError> {
     let client = Client::connect(address, ClientConfig::default()).await?;
     let config = GroupConfig::default().on_rebalance(|rebalance| {
@@ -16,7 +16,7 @@ pub(crate) async fn run(address: &str, count: usize) -> Result<(), ClientError> 
         let order = orders.next_record().await?;
         println!("{}/{}: {:?}", order.partition, order.offset, order.value);
     }
-    // Commits, and lets others go on at once.
+    // Commits and leaves, so that other members can take over immediately.
     orders.leave().await
 }
 

@@ -4,7 +4,7 @@ use ringmain_client::{
     Client, ClientConfig, ClientError, ConsumerConfig, ProduceRecord, ProducerConfig, Start,
 };
 
-/// Sends `count` orders to the broker at `address`, then reads as many.
+/// Sends `count` orders to the broker at `address`, then reads the same number.
 pub(crate) async fn run(address: &str, count: usize) -> Result<(), ClientError> {
     let client = Client::connect(address, ClientConfig::default()).await?;
     let producer = client.producer(ProducerConfig::default());

@@ -3,7 +3,7 @@
 use ringmain_client::blocking::Client;
 use ringmain_client::{ClientConfig, ClientError, ConsumerConfig, ProduceRecord, ProducerConfig, Start};
 
-/// Sends `count` orders to the broker at `address`, then reads as many.
+/// Sends `count` orders to the broker at `address`, then reads the same number.
 pub(crate) fn run(address: &str, count: usize) -> Result<(), ClientError> {
     let client = Client::connect(address, ClientConfig::default())?;
     let producer = client.producer(ProducerConfig::default());

@@ -1,6 +1,6 @@
-//! A worker for production: 20 orders at a time, those of one customer in their order, dead letters, and an end within 5 s. Run it
-//! several times, and stop some. First: `ringmain serve`, `ringmain topic create orders --partitions 12`, `ringmain topic create
-//! orders.dead`, and some orders, such as those of `order_desk`. Its one argument is the brokers.
+//! A production-style worker: 20 concurrent orders, per-customer ordering, dead letters, and shutdown within 5 s. Run it several times and
+//! stop some. First run `ringmain serve`, `ringmain topic create orders --partitions 12` and `ringmain topic create orders.dead`, and
+//! produce some orders, for example with `order_desk`. The only argument is the list of brokers.
 
 use std::error::Error;
 use std::process::ExitCode;
@@ -12,11 +12,11 @@ use ringmain_client::{
 
 const GROUP: &str = "billing";
 
-/// Works on orders until `stop` is ready.
+/// Processes orders until `stop` completes.
 async fn run(brokers: &str, stop: impl Future) -> Result<(), Box<dyn Error>> {
     let join = async {
         let client = Client::connect(brokers, ClientConfig::default()).await?;
-        // After a crash others take over in 6 s, and do again what was done in the last second.
+        // After a crash, other members take over in 6 s and reprocess the last second of work.
         let config = GroupConfig::default()
             .session_timeout(Duration::from_secs(6))
             .commit_every(Duration::from_secs(1));
@@ -28,7 +28,7 @@ async fn run(brokers: &str, stop: impl Future) -> Result<(), Box<dyn Error>> {
         joined = join => joined?,
         _ = &mut stop => return Ok(()),
     };
-    // A letter is larger than its record. Its topic needs as much: --config max.message.bytes=2097152.
+    // A dead letter is larger than its record. Its topic needs the same limit: --config max.message.bytes=2097152.
     let letters = ProducerConfig { record_bytes_max: 2 << 20, ..ProducerConfig::default() };
     let dead = DeadLetters::new(client.producer(letters), "orders.dead", GROUP);
     let work = |order: Record| {
@@ -43,7 +43,7 @@ async fn run(brokers: &str, stop: impl Future) -> Result<(), Box<dyn Error>> {
     Ok(WorkerPool::new(20).stop_within(Duration::from_secs(4)).run(orders, stop, work).await?)
 }
 
-/// Stands for a call to a database, which takes 20 ms.
+/// Simulates a database call that takes 20 ms.
 async fn bill(order: &Record) -> Result<(), &'static str> {
     let text =
         order.value.as_deref().and_then(|value| str::from_utf8(value).ok()).ok_or("an order is text")?;
@@ -52,7 +52,7 @@ async fn bill(order: &Record) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// Is ready at SIGTERM or Ctrl-C.
+/// Returns a future that completes on SIGTERM or Ctrl-C.
 #[cfg(unix)]
 fn stop_signal() -> std::io::Result<impl Future> {
     use tokio::signal::unix::{SignalKind, signal};

@@ -1,4 +1,4 @@
-//! What can go wrong for a user of the client, and who has to act.
+//! The client's errors, and who has to act on them.
 
 use core::fmt;
 use core::time::Duration;
@@ -15,12 +15,12 @@ use crate::security::TlsProblem;
 /// Who has to act on an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The same call may succeed later. The client had already retried for as long as it was allowed to. A member of a group that has
-    /// [lost partitions](ClientError::is_partition_lost) only has to read on.
+    /// The same call may succeed later. The client has already retried for as long as it was allowed to. A group member that has [lost
+    /// partitions](ClientError::is_partition_lost) only has to keep reading.
     Retriable,
-    /// Broker or network cannot go on without an operator.
+    /// The broker or the network needs an operator's attention.
     Fatal,
-    /// The call itself is wrong: unchanged, it fails again.
+    /// The call itself is wrong and will fail again if repeated unchanged.
     Caller,
 }
 
@@ -28,97 +28,96 @@ pub enum Fault {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ClientError {
-    /// No broker could be reached at the start.
+    /// No broker could be reached on the initial connection.
     Connect {
         /// The last address that was tried.
         endpoint: Endpoint,
-        /// What the operating system or the other side said.
+        /// The error reported by the operating system or the remote side.
         reason: String,
     },
-    /// A broker was reached at the start, and the connection could not be encrypted.
+    /// A broker was reached on the initial connection, but TLS could not be established.
     Tls {
         /// The last address that was tried.
         endpoint: Endpoint,
-        /// What stood in the way.
+        /// The cause of the failure.
         problem: TlsProblem,
     },
     /// The connection broke after the request was sent: it may or may not have been carried out.
     ConnectionLost {
-        /// What was asked for.
+        /// The name of the request.
         request: &'static str,
     },
-    /// The allowed time is over. [`ClientError::progress`] says whether there was no room, nothing was sent, or no answer came.
+    /// The operation timed out. [`ClientError::progress`] indicates whether the buffer was full, nothing was sent, or no response arrived.
     TimedOut {
-        /// What was waited for, with the last error on the way if there was one.
+        /// What the client was waiting for, with the last error if there was one.
         waited_for: String,
     },
-    /// The broker answered with an error.
+    /// The broker responded with an error.
     Refused {
-        /// Its code.
+        /// The error code.
         code: ErrorCode,
         /// What was wrong, which input, and what to do about it.
         message: String,
     },
     /// The other side sent bytes that are not the native protocol.
     Frame(FrameError),
-    /// The broker sent an answer that does not fit its request.
+    /// The broker sent a response that does not match its request.
     Protocol {
-        /// What does not fit.
+        /// A description of the mismatch.
         violation: &'static str,
     },
     /// A batch cannot be built or read.
     Batch {
-        /// Where, if it was read.
+        /// The partition, if the batch was being read.
         partition: Option<String>,
         /// What is wrong with it.
         error: BatchError,
     },
-    /// The coordinator of a consumer group answered with an error.
+    /// The coordinator of a consumer group responded with an error.
     Group {
         /// The group.
         group: String,
         /// What is wrong.
         code: GroupErrorCode,
     },
-    /// An earlier batch of the same partition failed and took this one's place in the order with it; this record may or
-    /// may not have been stored.
+    /// An earlier batch of the same partition failed, which broke the sequence for this one. This record may or may not have been stored.
     OrderBroken,
-    /// The operating system refused what the client needs to run.
+    /// The operating system denied a resource that the client needs.
     Environment {
-        /// What it said.
+        /// The operating system's error.
         reason: String,
     },
-    /// The client was closed first.
+    /// The client was already closed.
     Closed,
-    /// Something about a transaction was refused.
+    /// A transaction request was rejected.
     Transaction {
-        /// The transactional id; empty where all were asked for.
+        /// The transactional ID; empty if all IDs were requested.
         id: String,
         /// What is wrong.
         code: TransactionErrorCode,
-        /// What more the broker has said.
+        /// Further details from the broker.
         message: Option<String>,
     },
-    /// A transaction may or may not be committed: [`TransactionalProducer::resolve`](crate::TransactionalProducer::resolve) asks again.
+    /// The outcome of a commit is unknown. [`TransactionalProducer::resolve`](crate::TransactionalProducer::resolve) queries it again.
     CommitUnknown {
         /// The transactional id.
         id: String,
-        /// Why nobody has said which.
+        /// The error that left the outcome unknown.
         cause: Box<ClientError>,
     },
-    /// The [circuit breaker](crate::CircuitBreaker) is open: the record was not taken, and is not stored.
+    /// The [circuit breaker](crate::CircuitBreaker) is open: the record was not accepted and is not stored.
     CircuitOpen {
-        /// When a record may try again; zero while one does.
+        /// Time until the next trial record is allowed; zero while one is in flight.
         retry_in: Duration,
-        /// The failure that has opened it.
+        /// The failure that opened the breaker.
         cause: Box<ClientError>,
     },
-    /// The consumer has given out all of its [range](crate::Consumer::assign_range). Nothing has failed.
+    /// The consumer has returned all records of its [range](crate::Consumer::assign_range). This is not a failure.
     EndOfRange,
 }
 
 impl ClientError {
-    /// Who has to act.
+    /// Returns who has to act on this error.
     pub fn fault(&self) -> Fault {
         match self {
             Self::Connect { .. }
@@ -149,7 +148,7 @@ impl ClientError {
         }
     }
 
-    /// The code of the native protocol that fits best, for programs that print or compare codes.
+    /// Returns the closest native error code, for programs that print or compare codes.
     pub fn code(&self) -> ErrorCode {
         match self {
             Self::Refused { code, .. } => *code,
@@ -178,7 +177,7 @@ impl ClientError {
         }
     }
 
-    /// The same with the name of the topic that it is about, where the broker was asked by an id that it does not know any more.
+    /// Adds the topic's name to an unknown-topic error, for requests that used an ID that the broker no longer knows.
     pub(crate) fn naming_topic(self, topic: &str) -> Self {
         match self {
             Self::Refused { code: code @ ErrorCode::UnknownTopicOrPartition, message }
@@ -191,18 +190,18 @@ impl ClientError {
         }
     }
 
-    /// Whether a member of a group could not commit because its partitions have gone to others. That is part of a group's life: they read
-    /// again what was not committed, and the member joins again by itself.
+    /// Returns whether a group member failed to commit because its partitions were reassigned. This is normal in a group: the new owners
+    /// reread the uncommitted records, and the member rejoins automatically.
     pub const fn is_partition_lost(&self) -> bool {
         matches!(self, Self::Group { code: GroupErrorCode::StaleGeneration, .. })
     }
 
-    /// Whether the very same request may succeed later. That of a generation which is over never does.
+    /// Returns whether the identical request may succeed later. A request from a stale generation never does.
     pub(crate) fn may_pass(&self) -> bool {
         self.fault() == Fault::Retriable && !self.is_partition_lost()
     }
 
-    /// The same as a member of a group is told it: one that the group has forgotten has lost its partitions.
+    /// Converts the error for a group member: a member that the group no longer knows has lost its partitions.
     pub(crate) fn for_member(self) -> Self {
         match self {
             Self::Group { group, code: GroupErrorCode::UnknownMember | GroupErrorCode::UnknownGroup } => {
@@ -212,12 +211,12 @@ impl ClientError {
         }
     }
 
-    /// Whether the broker does not permit it to this user.
+    /// Returns whether the broker denied the operation to this user.
     pub fn is_not_permitted(&self) -> bool {
         matches!(self, Self::Refused { code: ErrorCode::Unsupported, message } if message.contains(NOT_PERMITTED))
     }
 
-    /// An answer's error number and message; a number from a newer broker becomes [`ErrorCode::Internal`].
+    /// Builds an error from a response's error number and message. An unknown number from a newer broker becomes [`ErrorCode::Internal`].
     pub(crate) fn refused(number: u16, message: impl Into<String>) -> Self {
         let message = message.into();
         match ErrorCode::from_number(number) {
@@ -233,14 +232,14 @@ impl ClientError {
     }
 }
 
-/// What a code says where the broker has said no more.
+/// Returns the default message for a code that the broker sent without one.
 pub(crate) fn words_of(code: ErrorCode) -> String {
     match code {
-        // The client has looked for it as long as it was allowed to.
+        // The client has already searched for the leader for as long as it was allowed to.
         ErrorCode::NotLeader | ErrorCode::FencedLeaderEpoch | ErrorCode::UnknownLeaderEpoch => {
             "no leader can be reached; `ringmain cluster health` says which nodes are missing".to_owned()
         }
-        // Of a single topic or partition nothing else is refused so.
+        // For a single topic or partition, this code can only mean an authorization failure.
         ErrorCode::Unsupported => format!("{NOT_PERMITTED}this user may not read that topic"),
         _ => code.name().replace('_', " "),
     }
@@ -267,15 +266,15 @@ impl fmt::Display for ClientError {
             Self::Batch { partition: None, error } => write!(out, "batch: {error}"),
             Self::Group { group, code: GroupErrorCode::InconsistentProtocol } => write!(
                 out,
-                "group {group:?} has members that share partitions out in other ways than this client, which knows range and \
+                "group {group:?} has members that use other assignment strategies than this client, which supports range and \
                  roundrobin; set their partition.assignment.strategy to one of these, or use another group"
             ),
             Self::Group { group, code: GroupErrorCode::StaleGeneration } => write!(
                 out,
-                "group {group:?} has shared its partitions out anew, and what this member had not committed is read again; \
-                 it joins again by itself when it reads on"
+                "group {group:?} has reassigned its partitions, and records that this member had not committed are read again; \
+                 it rejoins automatically on its next read"
             ),
-            // Only who lists all groups names none, and several nodes may coordinate them.
+            // Only listing all groups has no group name, and several nodes may coordinate them.
             Self::Group { group, .. } if group.is_empty() && self.fault() == Fault::Retriable => out.write_str(
                 "groups cannot be listed now, because a node that coordinates some of them does not answer; \
                  `ringmain cluster health` says which nodes are missing",

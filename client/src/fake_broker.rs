@@ -1,5 +1,5 @@
-//! A broker in memory for tests: the native protocol over byte queues, batches kept in order, duplicates recognised by
-//! producer id, epoch and sequence. Restarts forget connections and nothing else.
+//! An in-memory broker for tests. It speaks the native protocol over byte queues, keeps batches in order, and detects duplicates by
+//! producer ID, epoch and sequence. A restart drops only the connections.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -26,37 +26,37 @@ const SHARD_PORTS: u16 = 7100;
 #[derive(Debug)]
 pub(crate) struct FakeBroker {
     pub(crate) shards: u16,
-    /// Taken one by one by the parts of produce requests; `None` lets a part pass.
+    /// Errors to inject, one per part of a produce request; `None` lets a part succeed.
     pub(crate) produce_errors: VecDeque<Option<ErrorCode>>,
-    /// Receives and does nothing.
+    /// Whether the broker receives requests without processing them.
     pub(crate) frozen: bool,
-    /// Freezes itself after so many more answers.
+    /// Freezes the broker after this many more responses.
     pub(crate) freeze_after: Option<u32>,
-    /// Leaves produces, and what follows them on their connection, unanswered.
+    /// Stalls produce requests and everything after them on the same connection.
     pub(crate) holds_produces: bool,
-    /// Refuses every hello, as at its limit of connections.
+    /// Rejects every hello, as if at the connection limit.
     pub(crate) has_no_room: bool,
-    /// Says of every topic that there is none.
+    /// Reports every topic as unknown.
     pub(crate) hides_topics: bool,
-    /// Knows nothing of its cluster.
+    /// Acts as a node that has not joined its cluster.
     pub(crate) has_not_joined: bool,
-    /// The node that hears no other.
+    /// The node that is isolated from all others.
     pub(crate) cut_off: Option<usize>,
-    /// The node that has not heard of any topic, whatever it leads.
+    /// The node that knows no topics, even those it leads.
     pub(crate) behind: Option<usize>,
-    /// The partition of every topic whose end nobody can tell.
+    /// The partition index, in every topic, whose offsets cannot be listed for lack of a leader.
     pub(crate) leaderless: Option<PartitionIndex>,
-    /// Hears of nobody who coordinates a group.
+    /// Acts as if no group coordinator were reachable.
     pub(crate) has_no_coordinators: bool,
-    /// Moves every partition that many shards on.
+    /// Shifts the owner of every partition by this many shards.
     pub(crate) owner_shift: u16,
-    /// Is of the first release, and knows no API that has come since.
+    /// Acts as the first release, rejecting all later APIs.
     pub(crate) is_first_release: bool,
-    /// How often it was asked who leads.
+    /// The number of `Leaders` requests received.
     pub(crate) leaders_told: u32,
-    /// How each topic was asked for, and with how many replicas.
+    /// The API and replication factor of each topic creation.
     pub(crate) created: Vec<(Api, u16)>,
-    /// Hosts of the nodes that it stands for, by number; none where it is one alone. All of them have all records.
+    /// Hosts of the simulated nodes, indexed by ID; empty for a single node. All nodes have all records.
     pub(crate) nodes: Vec<&'static str>,
     /// The node that leads every partition.
     pub(crate) leader: usize,
@@ -64,7 +64,7 @@ pub(crate) struct FakeBroker {
     /// Every batch that arrived, stored or not.
     pub(crate) attempts: Vec<Attempt>,
     pub(crate) frame_bytes_max: u32,
-    /// Where shards really listen, when not on [`SHARD_PORTS`].
+    /// The actual shard ports, if they differ from [`SHARD_PORTS`].
     pub(crate) shard_ports: Vec<u16>,
     topics: BTreeMap<String, (TopicId, u32)>,
     logs: BTreeMap<PartitionId, Log>,
@@ -155,7 +155,7 @@ impl FakeBroker {
         self.topics.remove(name);
     }
 
-    /// The shard behind a port, if one listens there.
+    /// Returns the shard that listens on a port, if any.
     pub(crate) fn listener(&self, port: u16) -> Option<ShardId> {
         match port {
             BOOTSTRAP_PORT => Some(ShardId(0)),
@@ -167,14 +167,14 @@ impl FakeBroker {
         self.open_at(0, connection, shard);
     }
 
-    /// A connection to a shard of one of the nodes.
+    /// Opens a connection to a shard of the given node.
     pub(crate) fn open_at(&mut self, node: usize, connection: ConnectionId, shard: ShardId) {
         let (received, output) = (Vec::new(), Vec::new());
         let served = Served { node, shard, greeted: false, received, output, parked: None };
         self.connections.insert(connection, served);
     }
 
-    /// Another node leads from now on.
+    /// Transfers leadership to another node.
     pub(crate) fn move_leader(&mut self, to: usize) {
         self.leader = to;
         self.epoch.0 += 1;
@@ -196,7 +196,7 @@ impl FakeBroker {
         self.serve(now);
     }
 
-    /// Does what can be done now.
+    /// Serves all requests that can make progress.
     pub(crate) fn serve(&mut self, now: Duration) {
         let connections: Vec<_> = self.connections.keys().copied().collect();
         for connection in connections {
@@ -216,12 +216,12 @@ impl FakeBroker {
             .unwrap_or_default()
     }
 
-    /// When a parked fetch has to be answered.
+    /// Returns the earliest deadline of a parked fetch.
     pub(crate) fn deadline(&self) -> Option<Duration> {
         self.connections.values().filter_map(|served| served.parked.as_ref()).map(|(_, _, at)| *at).min()
     }
 
-    /// Offsets and values of a partition, by reading its batches.
+    /// Returns the offsets and values of a partition by decoding its batches.
     pub(crate) fn values(&self, partition: PartitionId) -> Vec<(i64, Vec<u8>)> {
         let mut values = Vec::new();
         for (_, bytes) in self.logs.get(&partition).map(|log| log.batches.as_slice()).unwrap_or_default() {
@@ -234,19 +234,19 @@ impl FakeBroker {
         values
     }
 
-    /// Retention passes: records below `start` are gone.
+    /// Simulates retention by deleting the records below `start`.
     pub(crate) fn delete_records(&mut self, partition: PartitionId, start: i64) {
         self.logs.get_mut(&partition).unwrap().start = start;
     }
 
-    /// Records of each batch of a partition.
+    /// Returns the record count of each batch of a partition.
     pub(crate) fn batch_sizes(&self, partition: PartitionId) -> Vec<u32> {
         self.logs
             .get(&partition)
             .map_or(Vec::new(), |log| log.batches.iter().map(|(header, _)| header.records).collect())
     }
 
-    /// Takes the first request of a connection, or its parked fetch; whether it was answered.
+    /// Serves a connection's parked fetch or next request. Returns whether it completed.
     fn serve_next(&mut self, now: Duration, connection: ConnectionId) -> bool {
         let served = self.connections.get_mut(&connection).unwrap();
         if let Some((correlation, request, deadline)) = served.parked.take() {
@@ -358,7 +358,7 @@ impl FakeBroker {
                 let parts = parts.collect();
                 self.answer(connection, &header, &ListOffsetsResponse { parts });
             }
-            // Nobody has ever committed one.
+            // No offset has ever been committed.
             Api::CommittedOffsets => {
                 let missing = GroupErrorCode::NotCoordinator.number();
                 let error = if self.has_no_coordinators { missing } else { 0 };
@@ -394,7 +394,7 @@ impl FakeBroker {
         }
     }
 
-    /// Those that a node knows.
+    /// Returns the leaders of a topic as known to `node`.
     fn leaders(&self, node: usize, topic: &TopicMetadata) -> TopicLeaders {
         let known = if self.cut_off == Some(node) { NO_NODE } else { NodeId(self.leader as u32) };
         let (node, epoch) = (known, self.epoch);

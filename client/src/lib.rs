@@ -1,7 +1,7 @@
-//! Native client of the Ringmain broker: a producer and a consumer that connect straight to the core that owns a
-//! partition, keep order over every retry, and store each record once.
+//! Native client of the Ringmain broker: a producer and a consumer that connect directly to the core that owns a partition, preserve order
+//! across retries, and store each record once.
 //!
-//! Three layers, one behaviour: [`core`] is all logic, without sockets or clocks; [`driver`] carries it under tokio;
+//! There are three layers with the same behaviour: [`core`] holds all logic, without sockets or clocks; [`driver`] runs it on tokio;
 //! [`blocking`] wraps that for programs without an executor.
 //!
 //! With tokio, from `client/examples/orders.rs`:
@@ -50,15 +50,16 @@
 //! # }
 //! ```
 //!
-//! [`Producer::send`] instead of `post` gives the outcome of each record, with its offset. Every future is cancel-safe.
-//! [`ClientError::fault`] says who has to act: retry, operator or caller; [`ClientError::may_have_happened`] whether a retry could do
-//! something twice. [`Client::metrics`] counts what was done. For tests, the crate `ringmain-testing` runs a broker in the process.
+//! Use [`Producer::send`] instead of `post` to get the outcome and offset of each record. Every future is cancel-safe.
+//! [`ClientError::fault`] indicates whether to retry, involve an operator or fix the call, and [`ClientError::may_have_happened`] whether a
+//! retry could cause a duplicate. [`Client::metrics`] returns the client's counters. For tests, the crate `ringmain-testing` runs a broker
+//! in-process.
 //!
-//! # What it costs
+//! # Performance
 //!
-//! Heap allocations in steady state, those of the connections included: at most 1.1 for ten records that are produced in full
-//! batches of 16 KiB, and 1.5 for a hundred that are consumed. `client/src/driver/allocations.rs` holds them to that.
-//! Processor time beside the load generator: `cargo siege native`.
+//! Heap allocations in steady state, including those of the connections: at most 1.1 per ten records produced in full batches of 16 KiB,
+//! and 1.5 per hundred records consumed. `client/src/driver/allocations.rs` enforces these limits. To compare CPU time with the load
+//! generator, run `cargo siege native`.
 //!
 //! Must never import: anything that exists on Linux only, any member of this workspace but `wire`.
 
@@ -76,7 +77,7 @@ pub mod protocol;
 pub mod scram;
 mod security;
 
-// Inline, or the first page of the documentation lists them without their summaries.
+// Inlined, because otherwise the documentation's front page lists these without their summaries.
 #[doc(inline)]
 pub use self::core::group::{LeaveError, Provenance, Uncommitted};
 #[doc(inline)]

@@ -1,40 +1,40 @@
-//! How far something had come when it failed: may it have happened all the same?
+//! Tracks how far an operation got before it failed, to determine whether it may have taken effect.
 //!
-//! The variants of [`ClientError`] are matched in full by programs and cannot gain a field. So what only the sender knows is written
-//! into their words here, and read from them here.
+//! Programs match the variants of [`ClientError`] exhaustively, so these cannot gain a field. This module therefore encodes what only the
+//! sender knows in the error messages, and parses it from them.
 
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::groups::GroupErrorCode;
 
 use crate::error::ClientError;
 
-/// How far a record or a request had come when it failed; see [`ClientError::progress`].
+/// How far a record or a request got before it failed; see [`ClientError::progress`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Progress {
-    /// The producer's buffer stayed full, and the record was not taken. It has not happened.
+    /// The producer's buffer stayed full and the record was not accepted. It had no effect.
     NoRoom,
-    /// It never left this program. It has not happened.
+    /// It never left this process. It had no effect.
     NotSent,
-    /// The client or the broker has refused it, each time it was tried. It has not happened.
+    /// The client or the broker rejected every attempt. It had no effect.
     Refused,
-    /// It may have happened, and may still: it was sent and no answer says what came of it, or the client cannot rule that out.
+    /// It may have taken effect, or still may: it was sent and its outcome is unknown, or the client cannot rule that out.
     Unknown,
 }
 
 /// What a record waits for while the buffer is full.
 pub(crate) const ROOM: &str = "room in the producer's buffer";
-/// The same while its topic is not known.
+/// What a record waits for while its topic is unknown.
 pub(crate) const METADATA: &str = "metadata of the topic";
 
-/// How what was waited for ends, before the remarks on it.
+/// Suffixes of the `waited_for` description, placed before any remarks.
 const NEVER_SENT: &str = ", never sent";
 const ALWAYS_REFUSED: &str = ", refused each time";
-/// How a refusal ends that is not the whole truth.
+/// Suffix of a rejection message when an earlier attempt may have succeeded.
 const IN_DOUBT: &str = " (an earlier attempt may have been carried out)";
 
 impl ClientError {
-    /// Whether what has failed may have happened all the same. If not, it can be repeated without being done twice.
+    /// Returns whether the failed operation may have taken effect anyway. If not, it can be retried without creating a duplicate.
     ///
     /// ```
     /// # use ringmain_client::*;
@@ -52,8 +52,8 @@ impl ClientError {
         self.progress() == Progress::Unknown
     }
 
-    /// How far the record or request had come. Of an error of [`Producer::flush`](crate::Producer::flush) that is one record's: others
-    /// may have come further.
+    /// Returns how far the record or request got. An error from [`Producer::flush`](crate::Producer::flush) describes one record; others
+    /// may have got further.
     pub fn progress(&self) -> Progress {
         match self {
             Self::TimedOut { waited_for } => match split_remarks(waited_for).0 {
@@ -82,7 +82,7 @@ impl ClientError {
         }
     }
 
-    /// The same, saying that what has failed had come so far.
+    /// Returns this error, marked with how far the operation got.
     pub(crate) fn after(self, progress: Progress) -> Self {
         let marked = |waited_for: &str, mark: &str| {
             let (what, remarks) = split_remarks(waited_for);
@@ -99,7 +99,7 @@ impl ClientError {
     }
 }
 
-/// Whether a broker that answers so has done nothing of that attempt. One that has lost the lead, or stops, may have given it to others.
+/// Returns whether this code means that the attempt had no effect. A broker that lost leadership or is stopping may have replicated it.
 pub(crate) const fn leaves_nothing(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -125,7 +125,7 @@ pub(crate) const fn leaves_nothing(code: ErrorCode) -> bool {
     )
 }
 
-/// What was waited for, in the client's own words, and the remarks behind it, which quote others.
+/// Splits `waited_for` into the client's own description and the remarks after it, which quote other errors.
 fn split_remarks(waited_for: &str) -> (&str, &str) {
     let end = waited_for.find(['(', ';']).unwrap_or(waited_for.len());
     waited_for.split_at(waited_for[..end].trim_end().len())

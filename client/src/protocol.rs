@@ -1,4 +1,4 @@
-//! What tools ask a broker and what it answers, as far as methods of this crate take or give it and the crate's root lacks it.
+//! Request and response types for tools: those used by this crate's methods but not exported from the crate root.
 
 pub use ringmain_wire::native::cluster::NO_NODE;
 pub use ringmain_wire::native::errors::Blame;

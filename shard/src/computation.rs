@@ -1,5 +1,5 @@
-//! Work for the processor alone that would hold a turn up, such as shaking hands for encryption or hashing a password. Logic asks
-//! for it with [`Effect::Compute`](crate::effect::Effect::Compute), and hears what came of it.
+//! CPU-bound work that would stall the event loop, such as a TLS handshake or hashing a password. Logic requests it with
+//! [`Effect::Compute`](crate::effect::Effect::Compute) and receives the outcome as an event.
 
 use core::any::Any;
 use core::fmt;
@@ -8,36 +8,36 @@ use std::panic::catch_unwind;
 
 use crate::event::ConnectionId;
 
-/// Computations of a shard that may be under way at a time; one more is refused.
+/// The maximum number of concurrent computations per shard. Further ones are rejected.
 pub const COMPUTATIONS_MAX: usize = 1024;
 
-/// Comes back with the outcome of [`Effect::Compute`](crate::effect::Effect::Compute); chosen by logic.
+/// A token chosen by logic and returned with the outcome of [`Effect::Compute`](crate::effect::Effect::Compute).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ComputationToken {
-    /// A step of the handshake on a connection; only [`tls`](crate::tls) has these.
+    /// A step of a connection's handshake. Only [`tls`](crate::tls) uses these.
     Handshake(ConnectionId),
-    /// Anything else.
+    /// Any other computation.
     Other(u64),
 }
 
-/// What a computation gives, for `downcast` to the type that its closure returned.
+/// The result of a computation. Use `downcast` to get the type that its closure returned.
 pub type Outcome = Box<dyn Any + Send>;
 
-/// Something to be computed, with all that it needs.
+/// A self-contained unit of CPU-bound work.
 pub struct Computation(Box<dyn FnOnce() -> Outcome + Send>);
 
 impl Computation {
-    /// Does `compute`, which must not wait for anything.
+    /// Wraps `compute`, which must not block.
     pub fn new<T: Send + 'static>(compute: impl FnOnce() -> T + Send + 'static) -> Self {
         Self(Box::new(|| Box::new(compute())))
     }
 
-    /// Does it, on the calling thread.
+    /// Runs the computation on the calling thread.
     ///
     /// # Errors
-    /// When it panics, which is a bug.
+    /// Returns an error if the computation panics, which is a bug.
     pub fn carry_out(self) -> Result<Outcome, Uncomputed> {
-        // What a panic leaves behind is thrown away with the closure.
+        // Any state that a panic leaves inconsistent is dropped with the closure.
         catch_unwind(AssertUnwindSafe(self.0)).map_err(|_| Uncomputed::Panicked)
     }
 }
@@ -48,11 +48,11 @@ impl fmt::Debug for Computation {
     }
 }
 
-/// Why there is no outcome.
+/// The reason why a computation produced no outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Uncomputed {
-    /// As many are under way as may be, or no thread can be had for it: the same may succeed later.
+    /// The concurrency limit is reached or no thread is available. A retry may succeed.
     Busy,
-    /// It met a bug.
+    /// The computation panicked because of a bug.
     Panicked,
 }

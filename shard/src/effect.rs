@@ -1,4 +1,4 @@
-//! What logic asks for: the ring carries effects out in production, the simulator in tests.
+//! The operations that logic requests. The event loop executes them in production, and the simulator in tests.
 
 use core::time::Duration;
 
@@ -10,202 +10,200 @@ use crate::computation::{Computation, ComputationToken};
 use crate::event::ConnectionId;
 use crate::inspection::{InspectionKind, InspectionRequest};
 
-/// Effects in the order in which they are to be started. `M` is what travels between shards.
+/// Effects in the order in which they are to be started. `M` is the type of cross-shard messages.
 pub type Effects<M> = Vec<Effect<M>>;
 
-/// One thing to be done. Starting it never blocks; what comes of it arrives as an [`Event`](crate::event::Event).
+/// An operation to perform. Starting it never blocks. Its result arrives as an [`Event`](crate::event::Event).
 #[derive(Debug)]
 pub enum Effect<M> {
-    /// Receive once on a connection that has no receive under way.
+    /// Receive once on a connection that has no receive in flight.
     Receive {
-        /// Where.
+        /// The connection to receive on.
         connection: ConnectionId,
-        /// `None`: into a buffer of the carrier's, lent for one event. `Some`: behind the bytes already in this buffer,
-        /// up to its capacity, so that a large frame is never copied together; the buffer has spare capacity.
+        /// `None`: receive into a buffer of the event loop, borrowed for one event. `Some`: append to this buffer up to its capacity, so
+        /// that a large frame is assembled without copying. The buffer must have spare capacity.
         into: Option<BytesMut>,
     },
-    /// Send all segments in order, whole, on a connection that has no send under way.
+    /// Send all segments completely and in order, on a connection that has no send in flight.
     Send {
-        /// Where.
+        /// The connection to send on.
         connection: ConnectionId,
-        /// What; not empty, no segment empty.
+        /// The data. Neither the list nor any segment may be empty.
         segments: Vec<Bytes>,
     },
-    /// Close a connection once its send under way has ended or failed. `Closed` follows, and is its last event.
+    /// Close a connection once its in-flight send has completed or failed. `Closed` follows as its last event.
     Close {
-        /// Which.
+        /// The connection to close.
         connection: ConnectionId,
     },
-    /// Connect to another program. [`Connected`](crate::event::Event::Connected) or
-    /// [`ConnectFailed`](crate::event::Event::ConnectFailed) follows in any case.
+    /// Open an outgoing connection. [`Connected`](crate::event::Event::Connected) or [`ConnectFailed`](crate::event::Event::ConnectFailed)
+    /// always follows.
     Connect {
-        /// Comes back with the outcome; none under way has the same.
+        /// Returned with the outcome. Must be unique among pending connection attempts.
         dial: DialToken,
-        /// Host and port, as in `10.0.0.1:33092`, `[::1]:33092` or `broker-2:33092`. A name is looked up anew each time,
-        /// beside the loop, and all its addresses are tried one after the other.
+        /// Host and port, as in `10.0.0.1:33092`, `[::1]:33092` or `broker-2:33092`. A name is resolved again for each attempt, off the
+        /// event loop, and its addresses are tried in order.
         address: String,
-        /// How long all of that may take.
+        /// The timeout for resolving and connecting.
         within: Duration,
     },
-    /// Take no new connections.
+    /// Stop accepting new connections.
     StopAccepting,
-    /// Work on a file.
+    /// Perform a file operation.
     File {
-        /// Comes back with the outcome.
+        /// Returned with the outcome.
         token: FileToken,
-        /// What to do.
+        /// The operation to perform.
         operation: FileOperation,
     },
-    /// Inspect a segment beside the loop; no other inspection of its kind is under way.
+    /// Inspect a segment in the background. No other inspection of the same kind may be running.
     Inspect {
-        /// Which, and how.
+        /// The segment and the kind of inspection.
         request: InspectionRequest,
     },
-    /// End the inspection of that kind early. It ends in any case, cancelled or not.
+    /// Cancel the inspection of the given kind. Its end is still reported.
     CancelInspection {
-        /// Which.
+        /// The kind of inspection to cancel.
         kind: InspectionKind,
     },
-    /// Compact a partition beside the loop; no other compaction is under way.
+    /// Compact a partition in the background. No other compaction may be running.
     Compact {
-        /// What, and how.
+        /// The segments to compact and the parameters.
         request: Box<CompactionRequest>,
     },
-    /// End the compaction early. It ends in any case, cancelled or not.
+    /// Cancel the compaction. Its end is still reported.
     CancelCompaction,
-    /// Compute something beside the loop. [`Computed`](crate::event::Event::Computed) follows.
+    /// Run a computation off the event loop. [`Computed`](crate::event::Event::Computed) follows.
     Compute {
-        /// Comes back with the outcome; none under way has the same.
+        /// Returned with the outcome. Must be unique among running computations.
         token: ComputationToken,
-        /// What.
+        /// The work to run.
         computation: Computation,
     },
-    /// Hand a message to another shard. The sender has made sure that there is room.
+    /// Send a message to another shard. The sender has already ensured that the mailbox has capacity.
     Mail {
-        /// To whom.
+        /// The destination shard.
         to: ShardId,
-        /// What.
+        /// The message.
         mail: M,
     },
-    /// Leave the loop once everything under way has ended. No event follows, and effects behind it are dropped.
+    /// Exit the event loop once all in-flight operations have completed. No event follows, and later effects are dropped.
     Stop {
-        /// Why.
+        /// The reason for stopping.
         reason: StopReason,
     },
 }
 
-/// Comes back with the outcome of [`Effect::Connect`]; chosen by logic.
+/// A token chosen by logic and returned with the outcome of [`Effect::Connect`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DialToken(pub u64);
 
-/// Comes back with the outcome of a file operation; chosen by logic.
+/// A token chosen by logic and returned with the outcome of a file operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FileToken(pub u64);
 
-/// A file that is open or being opened; numbers are chosen by logic and reused after `Close`.
+/// Identifies a file that is open or being opened. Ids are chosen by logic and reused after `Close`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FileId(pub u32);
 
-/// Work on a file. Paths are relative to the data directory, `/` between their parts.
+/// A file operation. Paths are relative to the data directory and use `/` as the separator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FileOperation {
-    /// Open `path` as `file`, which may be used once this has completed. Bypasses the page cache where the filesystem
-    /// can.
+    /// Open `path` as `file`, which may be used once this has completed. Bypasses the page cache if the filesystem supports it.
     Open {
-        /// Its number from now on.
+        /// The id to assign to the file.
         file: FileId,
-        /// Where.
+        /// The path of the file.
         path: String,
-        /// What for.
+        /// The access and creation mode.
         mode: OpenMode,
     },
-    /// Write all of `bytes` at `position`; both multiples of 4,096. Where room ends in the middle, some of them are written and
-    /// it fails as [`Full`](crate::event::FileError::Full).
+    /// Write all of `bytes` at `position`. Position and length are multiples of 4,096. If the disk fills up partway, some bytes are written
+    /// and the operation fails with [`Full`](crate::event::FileError::Full).
     Write {
-        /// Which.
+        /// The file to write to.
         file: FileId,
         /// Byte position.
         position: u64,
-        /// What; the memory is frozen and aligned to 4,096.
+        /// The data. The memory is frozen and aligned to 4,096.
         bytes: Bytes,
         /// Whether the write is on stable storage when it completes.
         sync: WriteSync,
     },
-    /// Read up to `length` bytes at `position`; both multiples of 4,096. Fewer bytes mean the end of the file. A block that
-    /// is written meanwhile comes back old, as written, or as a mix of both.
+    /// Read up to `length` bytes at `position`, both multiples of 4,096. A short read means the end of the file. A block that is written
+    /// concurrently may be returned with its old contents, its new contents, or a mix of both.
     Read {
-        /// Which.
+        /// The file to read from.
         file: FileId,
         /// Byte position.
         position: u64,
-        /// How many.
+        /// The number of bytes to read.
         length: u32,
     },
-    /// Everything written to `file` before is on stable storage when this completes, its length included.
+    /// Make all earlier writes to `file`, and its length, durable.
     Sync {
-        /// Which.
+        /// The file to sync.
         file: FileId,
     },
-    /// Names of files and directories created and removed in directory `path` before are on stable storage when this
-    /// completes. The directory's own name is its parent's. [`Exhausted`](crate::event::FileError::Exhausted) says that it
-    /// was not even begun.
+    /// Make all earlier creations and removals of entries in the directory `path` durable. The directory's own name is an entry of its
+    /// parent. [`Exhausted`](crate::event::FileError::Exhausted) means that the sync was never started.
     SyncDirectory {
-        /// Which; empty for the data directory itself.
+        /// The directory. Empty for the data directory itself.
         path: String,
     },
-    /// Close `file`; nothing is under way on it.
+    /// Close `file`, which must have no operation in flight.
     Close {
-        /// Which.
+        /// The file to close.
         file: FileId,
     },
-    /// Remove the name `path` of a file. Done as well where there is no such name, so that removing can be begun anew after
-    /// a crash; what is open under it stays usable until it is closed.
+    /// Unlink `path`. Also succeeds if the name does not exist, so that a removal can be repeated after a crash. An open file stays usable
+    /// until it is closed.
     Remove {
-        /// Which.
+        /// The path to unlink.
         path: String,
     },
-    /// Give the file or directory `from` the name `to` in the same directory, which nothing has; what is open under the former
-    /// name stays usable. Until the directory is synced, a crash may leave the file under either name, both or none.
+    /// Rename the file or directory `from` to the unused name `to` in the same directory. Open files stay usable. Until the directory is
+    /// synced, a crash may leave the file under either name, both or neither.
     Rename {
-        /// Its name so far.
+        /// The old name.
         from: String,
-        /// Its name from now on.
+        /// The new name.
         to: String,
     },
-    /// Give the file `from` the further name `to`, which nothing has, in any directory. Durable once that one is synced.
+    /// Create a hard link to `from` under the unused name `to`, in any directory. Durable once that directory is synced.
     Link {
-        /// A name that it has.
+        /// An existing name of the file.
         from: String,
-        /// Its further one.
+        /// The name of the new link.
         to: String,
     },
-    /// Tell how many names the file `path` has, and how many bytes.
+    /// Get the link count and size of the file `path`.
     Status {
-        /// Which.
+        /// The path of the file.
         path: String,
     },
-    /// Give `file` room for `bytes` without writing them: what was not written reads as zeroes. The first write to each block
-    /// takes longer than a later one.
+    /// Allocate `bytes` for `file` without writing them. Unwritten ranges read as zeroes. The first write to each block is slower than
+    /// later ones.
     Allocate {
-        /// Which.
+        /// The file to allocate space for.
         file: FileId,
-        /// How long it is afterwards, at least.
+        /// The minimum length of the file afterwards.
         bytes: u64,
     },
-    /// Make the directory `path` in a directory that exists. Done as well where the name is taken already.
+    /// Create the directory `path`, whose parent must exist. Also succeeds if the name already exists.
     CreateDirectory {
-        /// Which.
+        /// The directory to create.
         path: String,
     },
-    /// Remove the directory `path` if it is empty. Done as well where there is none.
+    /// Remove the directory `path` if it is empty. Also succeeds if it does not exist.
     RemoveDirectory {
-        /// Which.
+        /// The directory to remove.
         path: String,
     },
 }
 
 impl FileOperation {
-    /// The file that it opens, works on or closes; none where it is about a path.
+    /// Returns the file that this operation opens, uses or closes, or `None` for an operation on a path.
     pub const fn file(&self) -> Option<FileId> {
         match self {
             Self::Open { file, .. }
@@ -225,17 +223,17 @@ impl FileOperation {
     }
 }
 
-/// What a file is opened for.
+/// The mode in which a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
-    /// It exists and is only read.
+    /// Open an existing file for reading.
     Read,
-    /// It exists and is read and written.
+    /// Open an existing file for reading and writing.
     Write,
-    /// It must not exist yet; read and written.
+    /// Create a file for reading and writing. It must not exist yet.
     Create,
-    /// Made if it does not exist, emptied if it does; read and written. That it was emptied is on stable storage after a
-    /// [`FileOperation::Sync`]; a crash before may bring back all, some or none of what it held.
+    /// Create or truncate a file, for reading and writing. The truncation is durable after a [`FileOperation::Sync`]. An earlier crash may
+    /// restore all, some or none of the old contents.
     Replace,
 }
 
@@ -244,18 +242,18 @@ pub enum OpenMode {
 pub enum WriteSync {
     /// On stable storage when it completes (`RWF_DSYNC`).
     Durable,
-    /// Only after a later [`FileOperation::Sync`].
+    /// Durable only after a later [`FileOperation::Sync`].
     Deferred,
 }
 
-/// Why a loop ends.
+/// The reason why the event loop stops.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StopReason {
-    /// It was asked to.
+    /// A shutdown was requested.
     Shutdown,
-    /// Storage failed: what was not acknowledged may be lost, and nothing more may be acknowledged.
+    /// Storage failed. Unacknowledged data may be lost, and nothing more may be acknowledged.
     StorageFailed {
-        /// File, operation and error.
+        /// A description of the file, the operation and the error.
         message: String,
     },
 }

@@ -1,4 +1,4 @@
-//! What logic is told.
+//! The events that the event loop delivers to logic.
 
 use core::fmt;
 use core::net::SocketAddr;
@@ -11,155 +11,156 @@ use crate::computation::{ComputationToken, Outcome, Uncomputed};
 use crate::effect::{DialToken, FileToken};
 use crate::inspection::Inspected;
 
-/// Something that happened. `M` is what travels between shards.
+/// An event for a shard's logic. `M` is the type of cross-shard messages.
 #[derive(Debug)]
 pub enum Event<'a, M> {
-    /// A client connected. Nothing is received until logic asks for it.
+    /// A client connected. Nothing is received until logic requests it.
     Accepted {
-        /// Its name from now on.
+        /// The id assigned to the connection.
         connection: ConnectionId,
-        /// Where it came in.
+        /// The listener that accepted it.
         listener: Listener,
-        /// Both ends of it; none where nobody needs to know.
+        /// The local and remote addresses. `None` if they are not needed.
         ends: Option<Ends>,
-        /// How it is encrypted; none if it is plain.
+        /// The TLS details. `None` for a plaintext connection.
         encryption: Option<Encryption>,
     },
-    /// The connection that [`Effect::Connect`](crate::effect::Effect::Connect) asked for stands. From now on it is as one
-    /// that was accepted.
+    /// The connection requested with [`Effect::Connect`](crate::effect::Effect::Connect) is established. From now on it behaves like an
+    /// accepted one.
     Connected {
-        /// Which was asked for.
+        /// The token of the request.
         dial: DialToken,
-        /// Its name from now on.
+        /// The id assigned to the connection.
         connection: ConnectionId,
-        /// How it is encrypted; none if it is plain.
+        /// The TLS details. `None` for a plaintext connection.
         encryption: Option<Encryption>,
     },
-    /// It does not, and nothing of it is left.
+    /// A connection attempt failed, and its resources have been released.
     ConnectFailed {
-        /// Which was asked for.
+        /// The token of the request.
         dial: DialToken,
-        /// Why.
+        /// The cause of the failure.
         error: DialError,
     },
-    /// A receive ended with bytes, or with none: the peer sends no more.
+    /// A receive completed. No bytes means that the peer has finished sending.
     Received {
-        /// Where.
+        /// The connection that received the data.
         connection: ConnectionId,
-        /// What.
+        /// The received data.
         data: Received<'a>,
     },
-    /// A send is out whole.
+    /// A send completed in full.
     Sent {
-        /// Where.
+        /// The connection that sent the data.
         connection: ConnectionId,
-        /// The segments, so that memory goes back to the shard that owns it.
+        /// The sent segments, so that their memory can be returned to the shard that owns it.
         segments: Vec<Bytes>,
     },
-    /// A connection is gone: closed as asked, reset, or failed. Nothing is under way on it any more. Effects that named
-    /// it before this event came to nothing; none may name it afterwards.
+    /// A connection was closed on request, was reset, or failed. It has no operations in flight. Pending effects for it were discarded, and
+    /// no later effect may refer to it.
     Closed {
-        /// Which; the name is never used again.
+        /// The closed connection. Its id is never reused.
         connection: ConnectionId,
-        /// All segments of a send that did not get out whole.
+        /// All segments of a send that did not complete.
         unsent: Vec<Bytes>,
     },
-    /// A file operation ended.
+    /// A file operation completed.
     File {
         /// The token it was started with.
         token: FileToken,
-        /// What came of it.
+        /// The result of the operation.
         result: Result<FileOutcome, FileError>,
     },
     /// An inspection ended.
     Inspected {
-        /// What it found.
+        /// The result of the inspection.
         inspected: Inspected,
     },
     /// A compaction has written a segment, or has ended.
     Compacted {
-        /// Which, and what.
+        /// The partition and the progress of its compaction.
         compacted: Compacted,
     },
-    /// A computation has ended.
+    /// A computation completed.
     Computed {
         /// The token it was started with.
         token: ComputationToken,
-        /// What it gave.
+        /// The result of the computation.
         result: Result<Outcome, Uncomputed>,
     },
     /// A message from another shard.
     Mail {
-        /// From whom.
+        /// The sending shard.
         from: ShardId,
-        /// What.
+        /// The message.
         mail: M,
     },
-    /// Finish what was accepted, then stop.
+    /// A shutdown request: finish the accepted work, then stop.
     Shutdown,
 }
 
-/// Bytes of one receive.
+/// The bytes of one receive.
 #[derive(Debug)]
 pub enum Received<'a> {
-    /// Lent for this event; empty when the peer sends no more.
+    /// Borrowed for the duration of this event. Empty if the peer has finished sending.
     Lent(&'a [u8]),
-    /// The buffer that was given, longer than before; of the same length when the peer sends no more.
+    /// The supplied buffer with the new bytes appended. Its length is unchanged if the peer has finished sending.
     Filled(BytesMut),
 }
 
-/// A connection: slot and generation, so that a late completion never meets a successor.
+/// Identifies a connection by slot and generation, so that a late completion is never applied to a later connection in the same slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnectionId {
-    /// Index of its slot; small and reused.
+    /// The slot index. Indexes are small and are reused.
     pub slot: u32,
-    /// Rises with every reuse of the slot.
+    /// Incremented each time the slot is reused.
     pub generation: u32,
 }
 
-/// Which protocol a connection speaks, by the listener it came in on.
+/// The listener that accepted a connection, which determines its protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Listener {
-    /// The native protocol, on the port all shards share or the shard's own.
+    /// The native protocol, on the port shared by all shards or on the shard's own port.
     Native,
-    /// The protocol between nodes, on the shard's own port for it.
+    /// The inter-node protocol, on the shard's own port for it.
     Peer,
-    /// The Kafka protocol, on another port that all shards share. Its clients are told addresses, and told of.
+    /// The Kafka protocol, on another port shared by all shards. Its connections need their addresses, both for advertising and for
+    /// describing clients.
     Kafka,
-    /// The same, on a port for encrypted connections alone.
+    /// The Kafka protocol, on a TLS-only port.
     KafkaTls,
 }
 
-/// What is known of an encrypted connection.
+/// The details of an encrypted connection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Encryption {
-    /// The certificates that the other end has shown, as DER, its own first; none if it has shown none.
+    /// The peer's certificate chain in DER, its own certificate first. Empty if it presented none.
     pub certificates: Vec<Bytes>,
 }
 
 /// The addresses of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ends {
-    /// What the client has dialled, as far as that arrives here.
+    /// The address that the client connected to, as seen on this host.
     pub local: SocketAddr,
-    /// The client's.
+    /// The client's address.
     pub remote: SocketAddr,
 }
 
 /// Why a connection could not be made.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DialError {
-    /// The host is there, and nobody listens.
+    /// The host is reachable, but nothing listens on the port.
     Refused,
-    /// Nobody answered in time.
+    /// The attempt timed out.
     TimedOut,
-    /// The address is not one, or has a name that leads nowhere; the text says what.
+    /// The address is malformed or its name cannot be resolved. The string has the details.
     Unresolved(String),
-    /// The process has no descriptor, no thread or no memory left for it, or as many connections as it may have.
+    /// The process is out of descriptors, threads or memory, or has reached its connection limit.
     Exhausted,
     /// The network failed, with the operating system's error number.
     Failed(i32),
-    /// No encrypted connection can be had; the text says why.
+    /// An encrypted connection could not be established. The string has the reason.
     Insecure(String),
 }
 
@@ -178,23 +179,23 @@ impl fmt::Display for DialError {
 
 impl core::error::Error for DialError {}
 
-/// What a file operation gave.
+/// The result of a successful file operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FileOutcome {
-    /// It is done.
+    /// The operation completed and returns no data.
     Done,
-    /// Bytes read; fewer than asked for mean the end of the file.
+    /// The bytes read. Fewer than requested means the end of the file.
     Read(Bytes),
-    /// What was asked of a file.
+    /// The status of a file.
     Status {
-        /// How many names it has.
+        /// The number of hard links.
         links: u32,
-        /// How long it is.
+        /// The size of the file.
         bytes: u64,
     },
 }
 
-/// The operating system's numbers for paths that lead to nothing that can be used (errno(3)).
+/// Error numbers that indicate an unusable path (errno(3)).
 const EPERM: i32 = 1;
 const ENOENT: i32 = 2;
 const EACCES: i32 = 13;
@@ -202,7 +203,7 @@ const EBUSY: i32 = 16;
 const ENOTDIR: i32 = 20;
 const EISDIR: i32 = 21;
 const ELOOP: i32 = 40;
-/// The same for operations that are not known.
+/// Error numbers that indicate an unsupported operation.
 const EXDEV: i32 = 18;
 const EINVAL: i32 = 22;
 const ENOSYS: i32 = 38;
@@ -211,39 +212,39 @@ const EOPNOTSUPP: i32 = 95;
 /// Why a file operation failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileError {
-    /// No room on the disk (`ENOSPC`, `EDQUOT`).
+    /// No space left on the disk (`ENOSPC`, `EDQUOT`).
     Full,
     /// Nothing was opened or read, because the process or the system has no descriptor or no memory left (`EMFILE`,
     /// `ENFILE`, `ENOMEM`).
     Exhausted,
-    /// A directory to be removed holds something (`ENOTEMPTY`).
+    /// The directory to be removed is not empty (`ENOTEMPTY`).
     NotEmpty,
     /// The device or filesystem failed, with the operating system's error number.
     Failed(i32),
-    /// Fewer bytes were read or written than there have to be.
+    /// Fewer bytes were read or written than required.
     Short,
-    /// A segment shares its file, and neither copy of the table there says where its batches lie.
+    /// Neither copy of the table in a linked segment's file locates the segment's batches.
     Unlisted,
 }
 
 impl FileError {
-    /// Whether it says nothing about the disk's health, and the same may succeed later.
+    /// Returns whether this is a resource shortage, which implies no disk fault and may succeed on retry.
     pub const fn is_shortage(self) -> bool {
         matches!(self, Self::Full | Self::Exhausted)
     }
 
-    /// Whether it says that a path leads to nothing that could be used: it is missing, something else than it should be, in use
-    /// as a mount point, or closed to the broker. That is told of one file or directory and says nothing about the disk's health.
+    /// Returns whether the path is unusable: missing, of the wrong type, in use as a mount point, or not accessible to the broker. Such an
+    /// error concerns one file or directory and implies no disk fault.
     pub const fn is_about_path(self) -> bool {
         matches!(self, Self::Failed(EPERM | ENOENT | EACCES | EBUSY | ENOTDIR | EISDIR | ELOOP))
     }
 
-    /// Whether the kernel, a filter of system calls or the filesystem does not know the operation, or it would have to span two filesystems.
+    /// Returns whether the kernel, a system call filter or the filesystem does not support the operation, or it would span two filesystems.
     pub const fn is_unsupported(self) -> bool {
         matches!(self, Self::Failed(EPERM | EXDEV | EINVAL | ENOSYS | EOPNOTSUPP))
     }
 
-    /// Whether there is nothing of that name.
+    /// Returns whether the path does not exist.
     pub const fn is_missing(self) -> bool {
         matches!(self, Self::Failed(ENOENT))
     }
@@ -257,9 +258,7 @@ impl fmt::Display for FileError {
             Self::NotEmpty => out.write_str("the directory is not empty"),
             Self::Failed(number) => write!(out, "operating system error {number}"),
             Self::Short => out.write_str("fewer bytes were read or written than there have to be"),
-            Self::Unlisted => {
-                out.write_str("the table at its end, which says where its batches lie, is damaged")
-            }
+            Self::Unlisted => out.write_str("the table at its end, which locates its batches, is damaged"),
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Reads of a segment that [shares its file](ringmain_wal::segment::shared): its pieces are read, and put together as a file of its own
-//! would give them. Logic without IO, for readers, inspections and compactions alike.
+//! Reads a [linked segment](ringmain_wal::segment::shared) by reading its pieces and assembling them as if it had a file of its own. This
+//! is logic without IO, used by readers, inspections and compactions.
 
 use std::sync::Arc;
 
@@ -12,36 +12,36 @@ use ringmain_wire::ids::{Offset, PartitionId};
 use crate::effect::{FileId, FileOperation};
 use crate::event::{FileError, FileOutcome};
 
-/// Pieces with no more than this between them are read at once: a further read costs more.
+/// Pieces separated by at most this many bytes are read together, because an extra read would cost more.
 const GAP_BYTES_MAX: u64 = 16 << 10;
 
-/// What is read.
+/// The segment and range to read.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Wanted {
     pub(crate) partition: PartitionId,
     pub(crate) base: Offset,
     pub(crate) shared: SharedFile,
-    /// In bytes of the segment.
+    /// The position in bytes, relative to the segment and not to the file.
     pub(crate) position: u64,
     pub(crate) length: u32,
 }
 
-/// One read. Its operations may be under way together, or one after the other.
+/// One logical read. Its file operations may run concurrently or sequentially.
 #[derive(Debug)]
 pub(crate) struct Gathering {
     wanted: Wanted,
-    /// None while the table is read.
+    /// The locations of the segment's batches. `None` while the table is being read.
     part: Option<Arc<Part>>,
-    /// The copy of the table that is read, or was.
+    /// The index of the table copy that is being read, or was read.
     copy: u64,
     spans: Vec<Span>,
-    /// So many of them were begun, and have ended.
+    /// The numbers of span reads that were started and that have completed.
     begun: usize,
     ended: usize,
     error: Option<FileError>,
 }
 
-/// Whole blocks of the file.
+/// A block-aligned range of the file.
 #[derive(Debug)]
 struct Span {
     position: u64,
@@ -50,25 +50,25 @@ struct Span {
 }
 
 impl Gathering {
-    /// `part` is what an earlier read of the same file has [found](Self::part).
+    /// Plans a read. `part` is the table entry that an earlier read of the same file has [found](Self::part).
     pub(crate) fn new(wanted: Wanted, part: Option<Arc<Part>>) -> Self {
         let mut gathering =
             Self { wanted, part, copy: 0, spans: Vec::new(), begun: 0, ended: 0, error: None };
         gathering.plan();
         if gathering.spans.is_empty() {
-            // There is nothing, and a read ends only with an operation.
+            // There is nothing to read, but a read can only complete through an operation, so read the table.
             gathering.part = None;
             gathering.plan();
         }
         gathering
     }
 
-    /// Where the segment's batches lie, once that is known.
+    /// Returns the locations of the segment's batches, once they are known.
     pub(crate) fn part(&self) -> Option<Arc<Part>> {
         self.part.clone()
     }
 
-    /// The next operation that can begin, and the number that its outcome is [told](Self::handle) with.
+    /// Returns the next operation to start, and the number to pass when its outcome is [reported](Self::handle).
     pub(crate) fn poll(&mut self, file: FileId) -> Option<(usize, FileOperation)> {
         let Span { position, length, .. } = *self.spans.get(self.begun)?;
         let length = u32::try_from(length).expect("pieces end below 4 GiB");
@@ -76,7 +76,7 @@ impl Gathering {
         Some((self.begun - 1, FileOperation::Read { file, position, length }))
     }
 
-    /// An operation has ended. Gives what was read once nothing is under way or left to be done; less where the segment ends.
+    /// Handles a completed operation. Returns the data once all operations are done. The data is short at the end of the segment.
     pub(crate) fn handle(
         &mut self,
         number: usize,
@@ -113,7 +113,7 @@ impl Gathering {
         self.part.iter().flat_map(|part| part.locate(self.wanted.position, self.wanted.length as usize))
     }
 
-    /// What is read next: a copy of the table, or the pieces.
+    /// Plans the next reads: a copy of the table, or the pieces.
     fn plan(&mut self) {
         let mut spans: Vec<Span> = Vec::new();
         if self.part.is_none() {
@@ -133,7 +133,7 @@ impl Gathering {
         (self.spans, self.begun, self.ended) = (spans, 0, 0);
     }
 
-    /// Up to where the file ends, if that is too early.
+    /// Concatenates the pieces, stopping early if the file is too short.
     fn put_together(&self) -> Bytes {
         let mut whole = BytesMut::with_capacity(self.wanted.length as usize);
         for piece in self.pieces() {

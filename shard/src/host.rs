@@ -1,36 +1,36 @@
-//! The one seam between logic and whatever carries its effects out.
+//! The only interface between a shard's logic and the executor of its effects.
 
 use crate::effect::Effects;
 use crate::event::Event;
 use crate::time::{Mono, Now};
 
-/// The logic of one shard. The ring loop drives it in production, the simulator in tests; neither knows what it does.
+/// The logic of one shard. The event loop drives it in production and the simulator in tests, and neither knows its internals.
 ///
-/// A turn is: any number of [`handle`](Self::handle) and [`poll_awaited`](Self::poll_awaited), then one
-/// [`finish_turn`](Self::finish_turn). Effects may be started after each of them.
+/// An iteration consists of any number of calls to [`handle`](Self::handle) and [`poll_awaited`](Self::poll_awaited), then one to
+/// [`finish_turn`](Self::finish_turn). Effects may be started after each call.
 pub trait Host {
-    /// What travels between shards.
+    /// The type of cross-shard messages.
     type Mail: Send + 'static;
 
-    /// It is about to serve, and may take as long as it has to: nobody waits for it before its first turn.
+    /// Called just before serving starts. It may take as long as needed, because nothing waits for the host before its first iteration.
     fn begin(&mut self, _: Now) {}
 
-    /// Something happened.
+    /// Handles an event.
     fn handle(&mut self, now: Now, event: Event<'_, Self::Mail>, effects: &mut Effects<Self::Mail>);
 
-    /// Lets go what others wait for, such as records for the log and answers: it leaves before the rest of the turn is dealt with.
-    /// Nothing rests on this being called, because [`finish_turn`](Self::finish_turn) lets go all that is left.
+    /// Emits latency-critical work, such as log writes and responses, before the rest of the iteration is processed. Calling this is
+    /// optional, because [`finish_turn`](Self::finish_turn) emits everything that is left.
     fn poll_awaited(&mut self, _: Now, _: &mut Effects<Self::Mail>) {}
 
-    /// Everything that had happened is handled: let gathered work go, and act on deadlines that have passed.
+    /// Called after all pending events are handled. Emits batched work and acts on expired deadlines.
     fn finish_turn(&mut self, now: Now, effects: &mut Effects<Self::Mail>);
 
-    /// A turn is over that lasted from `began` to `ended`: nobody was served meanwhile.
+    /// Reports an iteration that lasted from `began` to `ended`, during which nothing else was served.
     fn handle_turn(&mut self, _began: Mono, _ended: Mono) {}
 
-    /// The loop has not slept for so long, in turns and between them.
+    /// Reports how long the event loop ran without sleeping, in and between iterations.
     fn handle_work(&mut self, _took: core::time::Duration) {}
 
-    /// When `finish_turn` is wanted next if nothing happens before.
+    /// Returns when `finish_turn` must be called next if no event arrives first.
     fn deadline(&self) -> Option<Mono>;
 }

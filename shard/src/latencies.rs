@@ -1,15 +1,15 @@
-//! How long things took, counted in buckets: cheap enough to stay on.
+//! A latency histogram that is cheap enough to be always enabled.
 
 use core::time::Duration;
 
-/// Buckets of each doubling: their ends lie within an eighth of any latency in them.
+/// The number of buckets per doubling. A bucket's bounds are within an eighth of any latency in it.
 const PER_DOUBLING: u64 = 8;
-/// The finest difference that is seen, in bits of nanoseconds: 64 ns.
+/// The resolution as a power of two in nanoseconds: 64 ns.
 const UNIT_BITS: u32 = 6;
-/// Up to 18 minutes; what takes longer is counted in the last.
+/// Covers up to 18 minutes. Longer latencies are counted in the last bucket.
 const BUCKETS: usize = 256;
 
-/// Latencies since the start. Owned by its shard; view: core. Counting one is a shift and an addition.
+/// Latencies since startup. Owned by its shard; view: core. Recording one costs a shift and an addition.
 #[derive(Clone, Debug)]
 pub struct Latencies {
     counts: Box<[u64; BUCKETS]>,
@@ -23,19 +23,19 @@ impl Default for Latencies {
 }
 
 impl Latencies {
-    /// As many times as `times` says, something took `latency`.
+    /// Records `latency` as having occurred `times` times.
     pub fn record(&mut self, latency: Duration, times: u64) {
         let nanos = u64::try_from(latency.as_nanos()).unwrap_or(u64::MAX);
         self.counts[bucket_of(nanos)] += times;
         self.longest = self.longest.max(latency);
     }
 
-    /// The longest of all.
+    /// Returns the longest recorded latency.
     pub const fn longest(&self) -> Duration {
         self.longest
     }
 
-    /// The buckets that are not empty, shortest first: the longest latency that belongs there, and how many did.
+    /// Returns the upper bound and count of each non-empty bucket, in ascending order.
     pub fn buckets(&self) -> impl Iterator<Item = (Duration, u64)> {
         let counts = self.counts.iter().enumerate().filter(|&(_, &count)| count > 0);
         counts.map(|(bucket, &count)| (Duration::from_nanos(last_nanos_of(bucket as u64)), count))
@@ -54,7 +54,7 @@ fn bucket_of(nanos: u64) -> usize {
     usize::try_from(bucket).map_or(BUCKETS - 1, |bucket| bucket.min(BUCKETS - 1))
 }
 
-/// The inverse: the last nanosecond that is counted there.
+/// The inverse of `bucket_of`: returns a bucket's inclusive upper bound in nanoseconds.
 fn last_nanos_of(bucket: u64) -> u64 {
     let (doubling, step) = (bucket / PER_DOUBLING, bucket % PER_DOUBLING);
     let next_units = match doubling {

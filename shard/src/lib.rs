@@ -1,7 +1,7 @@
-//! One core: its partitions, its log, its mailbox, and the ring loop that carries their effects out.
+//! A shard, which runs on one core: its partitions, its log, its mailbox, and the event loop that executes their effects.
 //!
-//! Everything but `ring` and `background` is logic: it must never import sockets, files, clocks, randomness or threads
-//! (`mailbox` and `tls` name atomics and nothing else). Only `ring` names io_uring, only `background` names glommio.
+//! Everything but `ring` and `background` is logic without IO: it must never import sockets, files, clocks, randomness or threads
+//! (`mailbox` and `tls` use atomics and nothing else). Only `ring` uses io_uring, and only `background` uses glommio.
 
 pub mod background;
 pub mod compaction;

@@ -1,17 +1,17 @@
-//! Why something is refused or has failed, inside a broker. Each protocol says it in words of its own, at its edge, so that a new
-//! reason changes none of them.
+//! The broker's internal error reasons. Each protocol maps them to its own errors at its boundary, so that a new reason changes no
+//! protocol.
 
 use core::fmt;
 
-/// Why something is refused or has failed.
+/// The reason why a request was rejected or failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Reason {
-    // The request itself: sent again unchanged, it fails again.
-    /// It asks for what this version does not do.
+    // Errors in the request: retrying it unchanged fails again.
+    /// This version does not support the request.
     Unsupported,
     /// A value is outside what is allowed.
     InvalidRequest,
-    /// A topic name with characters or a length that are not allowed, or one that belongs to the broker.
+    /// The topic name has invalid characters or length, or is reserved for the broker.
     InvalidTopicName,
     /// A topic setting with an unknown key, a key without effect, or a value that is not allowed.
     InvalidConfig,
@@ -21,40 +21,40 @@ pub enum Reason {
     TopicExists,
     /// No such topic or partition.
     UnknownTopicOrPartition,
-    /// The offset lies below the log start or above the end.
+    /// The offset is below the log start or above the end.
     OffsetOutOfRange,
-    /// A batch that breaks the rules of its format.
+    /// The batch is malformed.
     InvalidBatch,
-    /// A batch whose checksum is wrong.
+    /// The batch's checksum is wrong.
     CorruptBatch,
-    /// A batch above the size that is allowed.
+    /// The batch exceeds the size limit.
     MessageTooLarge,
     /// The producer's sequence leaves a gap.
     OutOfOrderSequence,
     /// A newer incarnation of this producer exists.
     ProducerFenced,
-    /// Nothing is known of this producer on this partition and its sequence does not begin at 0.
+    /// The partition has no state for this producer, and its sequence does not start at 0.
     UnknownProducer,
-    /// A duplicate of a batch older than the ones remembered; it was stored, its offset is no longer known.
+    /// A duplicate of a batch older than those tracked. It was stored, but its offset is no longer known.
     DuplicateSequence,
     /// A timestamp outside the allowed window.
     InvalidTimestamp,
-    /// The topic wants records on more copies than it has.
+    /// The topic requires records on more replicas than it has.
     NeverEnoughCopies,
     /// A user of that name exists.
     UserExists,
-    /// No such user, or it cannot log in so.
+    /// No such user, or the user has no credentials for this mechanism.
     UnknownUser,
-    /// Whoever asks may not do that.
+    /// The requester is not authorized.
     NotPermitted,
-    /// A batch that does not fit the transaction which its producer has open, or the lack of one.
+    /// The batch is inconsistent with its producer's open transaction, or with the lack of one.
     InvalidTransactionState,
-    /// The same, for a producer that can abort its transaction and go on.
+    /// Like `InvalidTransactionState`, for a producer that can abort its transaction and continue.
     TransactionAbortable,
     /// The transactional id has expired, or belongs to another producer.
     UnknownTransaction,
 
-    // The state of the broker: the same request may succeed later or elsewhere.
+    // Errors caused by the broker's state: the same request may succeed later or elsewhere.
     /// This shard or node does not lead the partition.
     NotLeader,
     /// The client knows a newer leader epoch than this node.
@@ -63,30 +63,30 @@ pub enum Reason {
     FencedLeaderEpoch,
     /// The node is stopping.
     ShuttingDown,
-    /// It took too long. A batch may or may not be stored.
+    /// The request timed out. A batch may or may not be stored.
     TimedOut,
-    /// Memory, room in the log or descriptors are used up.
+    /// Memory, log space or descriptors are exhausted.
     OverBudget,
-    /// The disk has no room for more records.
+    /// The disk has no space for more records.
     DiskFull,
-    /// Too few copies of the partition keep up: nothing was stored.
+    /// The partition has too few in-sync replicas. Nothing was stored.
     TooFewCopies,
-    /// It is stored, and on fewer copies than the topic wants.
+    /// The batch is stored, but on fewer replicas than the topic requires.
     StoredOnTooFewCopies,
-    /// No coordinator has said of late that the partition belongs to the batch's transaction: nothing was stored.
+    /// No coordinator has recently confirmed that the partition belongs to the batch's transaction. Nothing was stored.
     NotEnrolled,
 
-    // The broker cannot go on with it.
+    // Errors that the broker cannot recover from.
     /// The partition was found damaged and is read-only until it is repaired.
     PartitionDamaged,
     /// Storage failed; the node is stopping.
     StorageFailed,
-    /// A bug, or something that a newer node says.
+    /// A bug, or an unknown reason from a newer node.
     Internal,
 }
 
 impl Reason {
-    /// Whether the same request may succeed later, or on another node.
+    /// Returns whether the same request may succeed later, or on another node.
     pub const fn may_pass(self) -> bool {
         matches!(
             self,
@@ -111,7 +111,7 @@ impl fmt::Display for Reason {
             Self::InvalidRequest => "the request is not valid",
             Self::InvalidTopicName => "the topic's name is not allowed",
             Self::InvalidConfig => "a setting is not valid",
-            Self::InvalidPartitions => "the number of partitions or copies is not allowed",
+            Self::InvalidPartitions => "the number of partitions or replicas is not allowed",
             Self::TopicExists => "the topic exists",
             Self::UnknownTopicOrPartition => "there is no such topic or partition",
             Self::OffsetOutOfRange => "the offset is out of range",
@@ -123,7 +123,7 @@ impl fmt::Display for Reason {
             Self::UnknownProducer => "the producer is unknown",
             Self::DuplicateSequence => "the batch was stored before",
             Self::InvalidTimestamp => "a timestamp is outside the allowed window",
-            Self::NeverEnoughCopies => "the topic wants more copies than it has",
+            Self::NeverEnoughCopies => "the topic requires more replicas than it has",
             Self::UserExists => "the user exists",
             Self::UnknownUser => "there is no such user",
             Self::NotPermitted => "it is not permitted",
@@ -137,10 +137,10 @@ impl fmt::Display for Reason {
             Self::FencedLeaderEpoch => "the leader epoch is outdated",
             Self::ShuttingDown => "the node is stopping",
             Self::TimedOut => "it took too long",
-            Self::OverBudget => "memory, room in the log or descriptors are used up",
+            Self::OverBudget => "memory, log space or descriptors are exhausted",
             Self::DiskFull => "the disk is full",
-            Self::TooFewCopies => "too few copies of the partition keep up",
-            Self::StoredOnTooFewCopies => "it is stored on too few copies",
+            Self::TooFewCopies => "too few replicas of the partition are in sync",
+            Self::StoredOnTooFewCopies => "it is stored on too few replicas",
             Self::PartitionDamaged => "the partition is damaged",
             Self::StorageFailed => "storage has failed",
             Self::Internal => "an error inside the broker",

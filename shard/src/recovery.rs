@@ -1,11 +1,11 @@
-//! Partitions rebuilt from the entries of all logs, in the order (generation, sequence).
+//! Rebuilds partitions from the entries of all logs, in (generation, sequence) order.
 //!
-//! Replay never judges what the log holds; it only checks that each partition's records follow each other without a gap.
-//! Past rot that check is the proof that nothing of a partition was in the damaged place. A partition that cannot be
-//! proven continuous is opened read-only, with what came before the damage.
+//! Replay does not validate what the log holds. It only checks that each partition's records are contiguous. After corruption, that check
+//! proves that the damaged range held nothing of a partition. A partition that cannot be proven contiguous is opened read-only, with the
+//! records before the damage.
 //!
-//! Where log files were recycled, batches may be missing that a later `State` entry makes good. So what the log holds
-//! behind a gap is kept aside until a state, or batches carried behind one, reach across.
+//! If log files were recycled, batches may be missing that a later `State` entry covers. So entries after a gap are set aside until a
+//! state, or batches relogged after one, bridge the gap.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -24,31 +24,30 @@ use crate::replica::position::Position;
 #[derive(Debug, Default)]
 pub struct Recovery {
     partitions: BTreeMap<PartitionId, Partition>,
-    /// May have lost records to rot; proven innocent by the next append that follows without a gap.
+    /// Partitions that may have lost records to corruption. The next contiguous append clears the suspicion.
     suspects: BTreeSet<PartitionId>,
-    /// Partitions that no entry has named yet are suspects too, if they existed in this generation.
+    /// Partitions that no entry has named yet are also suspects if they existed in this generation.
     unseen_suspected_upto: Option<Generation>,
-    /// The first group that is lost of the log in hand and may have had entries of the metadata, until that is known.
+    /// The first lost commit group of the current log that may have held metadata entries, while that is unresolved.
     metadata_doubted_from: Option<Sequence>,
-    /// What stands behind a gap that a state has to reach across.
+    /// The entries after each gap that a state has yet to bridge.
     gaps: BTreeMap<PartitionId, Gap>,
-    /// Of damaged partitions: the end of all records that the log was seen to hold. A state that reaches as far makes good
-    /// what was lost.
+    /// For each damaged partition, the end of all records seen in the log. A state that reaches this offset repairs the loss.
     damaged_upto: BTreeMap<PartitionId, Offset>,
-    /// Damaged partitions whose last state said so: what is left of them is known exactly.
+    /// Partitions whose last state records them as damaged, so their remaining contents are known exactly.
     known_damaged: BTreeSet<PartitionId>,
-    /// While a log is replayed whose oldest files are gone: the partitions that it has named.
+    /// While replaying a log whose oldest files were recycled: the partitions that it has named so far.
     renewed: Option<BTreeSet<PartitionId>>,
 }
 
-/// What the log holds of a partition behind a gap.
+/// A partition's log entries after a gap.
 #[derive(Debug, Default)]
 struct Gap {
-    /// Batches that no truncation took, in the order of their offsets.
+    /// The batches that were not truncated, in offset order.
     behind: VecDeque<ReplayedBatch>,
-    /// Where the partition ends.
+    /// The partition's end offset.
     end: Offset,
-    /// Where it starts, if that was moved behind the gap.
+    /// The log start, if an entry after the gap moved it.
     log_start: Option<(Offset, LogPlace)>,
 }
 
@@ -71,7 +70,7 @@ impl ReplayedBatch {
     }
 }
 
-/// The log in which rot was found.
+/// Identifies the log in which corruption was found.
 #[derive(Clone, Copy, Debug)]
 pub struct RottenLog {
     /// Its generation.
@@ -80,18 +79,18 @@ pub struct RottenLog {
     pub log: LogId,
 }
 
-/// What recovery found.
+/// The result of recovery.
 #[derive(Debug)]
 pub struct Recovered {
-    /// Every partition that has an entry in a log, damaged ones marked.
+    /// Every partition that has an entry in a log. Damaged ones are marked.
     pub partitions: BTreeMap<PartitionId, Partition>,
-    /// A partition that has no entry may have lost all of them to rot, if it existed in this generation.
+    /// A partition without entries may have lost all of them to corruption if it existed in this generation.
     pub unseen_suspected_upto: Option<Generation>,
 }
 
 impl Recovered {
-    /// Takes out a partition, or an empty one if the logs hold nothing of it. `created` is the leader epoch in which it
-    /// came into being, which on a single node is the generation.
+    /// Removes and returns a partition, or returns an empty one if the logs hold nothing of it. `created` is the leader epoch in which it
+    /// was created, which on a single node is the generation.
     pub fn take(&mut self, id: PartitionId, created: LeaderEpoch) -> Partition {
         self.partitions.remove(&id).unwrap_or_else(|| {
             let mut partition = Partition::new(id, LeaderEpoch(0));
@@ -107,15 +106,14 @@ impl Recovered {
 }
 
 impl Recovery {
-    /// The next log follows; `is_recycled` if its oldest files are gone. Then it says all there is to say of the partitions
-    /// that it names, and what logs of former starts say of them is outdated.
+    /// Starts replaying the next log. `is_recycled` means that its oldest files are gone. Such a log fully describes the partitions that it
+    /// names, and supersedes the logs of earlier generations for them.
     pub fn begin_log(&mut self, is_recycled: bool) {
         self.doubt_metadata();
         self.renewed = is_recycled.then(BTreeSet::new);
     }
 
-    /// An entry at `place`, with its bytes if it has any, and the memory that they hold. Of an entry without a partition
-    /// nothing is to be learnt here.
+    /// Applies the entry at `place`, with its bytes, if any, and their memory charge. Entries without a partition are ignored.
     pub fn apply(&mut self, place: LogPlace, head: &EntryHead, bytes: Bytes, charge: usize) {
         let id = head.partition;
         if id == PartitionId::METADATA {
@@ -133,7 +131,7 @@ impl Recovery {
             }
             EntryKind::Truncate => {
                 self.cut_gap(id, head.offset);
-                // Of a damaged one too: its files may be gone.
+                // Truncate a damaged partition too, because its files may be gone.
                 if let Some(partition) = self.partitions.get_mut(&id) {
                     partition.truncate(head.offset.min(partition.end()), place);
                 }
@@ -178,14 +176,15 @@ impl Recovery {
         }
     }
 
-    /// The next group of the log in hand says that none from `since` up to it has an entry of the metadata.
+    /// Handles the current log's next commit group stating that no group from `since` up to it has a metadata entry.
     pub fn handle_no_metadata(&mut self, since: Sequence) {
         if self.metadata_doubted_from.is_some_and(|first| since <= first) {
             self.metadata_doubted_from = None;
         }
     }
 
-    /// Nothing has proved that what is lost had no entry of the metadata. Even one that was empty may have lost its first change.
+    /// Marks the metadata as suspect if lost groups were not proven free of metadata entries. Even empty metadata may have lost its first
+    /// change.
     fn doubt_metadata(&mut self) {
         if self.metadata_doubted_from.take().is_some() {
             self.begin_anew(PartitionId::METADATA);
@@ -193,28 +192,28 @@ impl Recovery {
         }
     }
 
-    /// What stands behind a gap ends at `end`.
+    /// Truncates the entries after a gap to `end`.
     fn cut_gap(&mut self, id: PartitionId, end: Offset) {
         if let Some(gap) = self.gaps.get_mut(&id) {
             gap.behind.retain(|batch| batch.next_offset() <= end);
             gap.end = gap.end.min(end);
             if let Some((log_start, _)) = &mut gap.log_start {
-                // What is appended behind the cut is not let go.
+                // The log start must not discard records appended after the cut.
                 *log_start = end.min(*log_start);
             }
         }
     }
 
-    /// Durable groups were found damaged behind the entries applied so far.
+    /// Handles corrupt durable commit groups that follow the entries applied so far.
     pub fn handle_rot(&mut self, rot: &Rot, place: RottenLog) {
         match &rot.lost {
             Lost::Entries(heads) => {
                 for head in heads {
                     if self.begin_anew(head.partition) {
-                        // All that this log has said of it so far is lost: what follows has to reach back.
+                        // All of this log's earlier entries for the partition are lost, so later ones must cover them.
                         self.suspect(head.partition);
                     } else {
-                        // Named by an intact directory: there is no doubt to clear up.
+                        // An intact directory names the partition, so the damage is certain.
                         self.damage(head.partition, head.offset.plus(head.records));
                     }
                 }
@@ -223,7 +222,7 @@ impl Recovery {
                 self.suspects.extend(self.partitions.keys().filter(|id| **id != PartitionId::METADATA));
                 self.unseen_suspected_upto = self.unseen_suspected_upto.max(Some(place.generation));
                 if place.log == LogId::METADATA {
-                    // Where the oldest files are gone and the beginning of what is left is lost, too, it may be any.
+                    // If the oldest files are gone and the start of the remainder is also lost, any group may be the first lost one.
                     let is_beginning = self.renewed.as_ref().is_some_and(BTreeSet::is_empty);
                     let first = if is_beginning { Sequence::ZERO.next() } else { rot.first };
                     self.metadata_doubted_from.get_or_insert(first);
@@ -232,7 +231,7 @@ impl Recovery {
         }
     }
 
-    /// All logs are replayed.
+    /// Completes recovery after all logs are replayed.
     pub fn finish(mut self) -> Recovered {
         self.doubt_metadata();
         for id in &self.suspects {
@@ -258,7 +257,7 @@ impl Recovery {
         let batch = ReplayedBatch { header, head: *head, bytes, charge, place };
         if goes_on && !self.gaps.contains_key(&id) {
             batch.append_to(self.partition(id));
-            // Votes and starts of epochs take no offset: of a copy only a state proves that none is lost.
+            // Votes and epoch starts take no offset, so for a replicated partition only a state proves that none was lost.
             if !self.partition(id).is_replicated() {
                 self.suspects.remove(&id);
             }
@@ -269,7 +268,7 @@ impl Recovery {
         }
     }
 
-    /// A batch once more: known already, unless the files in which it first stood are gone.
+    /// Applies a relogged batch. It is already known unless the files that first held it are gone.
     fn apply_carried(&mut self, place: LogPlace, head: &EntryHead, bytes: Bytes, charge: usize) {
         let id = head.partition;
         let end = self.partition(id).end();
@@ -280,7 +279,7 @@ impl Recovery {
             && let Some(header) = header_of(head, &bytes)
             && !epoch_falls(self.partition(id), head.leader_epoch)
         {
-            // It was there when the damage was found, and may be all that any copy has left.
+            // The batch existed when the damage was found, and no other replica may have it any more.
             let batch = ReplayedBatch { header, head: *head, bytes, charge, place };
             batch.append_to(self.partition(id));
         } else if head.offset == end
@@ -303,7 +302,7 @@ impl Recovery {
         let is_known = self.known_damaged.contains(&id);
         if !is_known && self.damaged_upto.get(&id).is_some_and(|&upto| settled_end < upto) {
             if state.is_compacted() {
-                // Files have taken the place of those that were known: only this names them.
+                // Compaction has replaced the known files, and only this state names the new ones.
                 let partition = self.partition(id);
                 partition.replayed_state(state, place);
                 partition.mark_damaged();
@@ -315,7 +314,7 @@ impl Recovery {
         partition.replayed_state(state, place);
         let is_replicated = partition.is_replicated();
         if partition.end() < end {
-            // Batches that stood before it are not there: they may be carried behind it.
+            // Batches that precede this state are missing. They may be relogged after it.
             let gap = self.gaps.entry(id).or_default();
             gap.end = gap.end.max(end);
         } else {
@@ -332,8 +331,8 @@ impl Recovery {
         }
     }
 
-    /// A partition that goes on with what was left of it may have batches in no segment. They are put into the log once more behind the
-    /// entry that says so; where a crash came before that, they stand only where they stood.
+    /// Restores the tail of a partition that restarts from its remaining data. Its unflushed batches are relogged after the restart entry,
+    /// but if a crash came first, they exist only at their original positions.
     fn keep_tail(&mut self, id: PartitionId, before: &Partition) {
         let (Some(gap), Some(partition)) = (self.gaps.get(&id), self.partitions.get_mut(&id)) else { return };
         for batch in before.tail().batches() {
@@ -346,7 +345,7 @@ impl Recovery {
         self.close_gap(id);
     }
 
-    /// What is known of a partition may have come as far as what the log holds behind its gap.
+    /// Appends the batches after a partition's gap if the partition has reached them, and removes the gap once it is bridged.
     fn close_gap(&mut self, id: PartitionId) {
         let (Some(gap), Some(partition)) = (self.gaps.get_mut(&id), self.partitions.get_mut(&id)) else {
             return;
@@ -375,8 +374,8 @@ impl Recovery {
         self.gaps.remove(&id);
     }
 
-    /// A log names a partition. Whether it is the first time in one whose oldest files are gone: what logs of former starts say of
-    /// it is outdated then.
+    /// Notes that the log names a partition. On its first mention in a recycled log, discards its outdated state from earlier generations
+    /// and returns `true`.
     fn begin_anew(&mut self, id: PartitionId) -> bool {
         let is_first = self.renewed.as_mut().is_some_and(|renewed| renewed.insert(id));
         if is_first {
@@ -420,13 +419,13 @@ impl Recovery {
     }
 }
 
-/// The header of an entry's batch, if that is as the entry says.
+/// Returns the header of an entry's batch, if it is consistent with the entry.
 fn header_of(head: &EntryHead, bytes: &[u8]) -> Option<BatchHeader> {
     BatchHeader::parse(bytes).ok().filter(|header| header.offsets() == head.records)
 }
 
-/// Whether a batch of this epoch cannot stand at the partition's end. The epochs of a replicated partition have entries of their
-/// own, which may stand before older batches that were put into the log again.
+/// Returns whether `epoch` is too old for a batch at the partition's end. A replicated partition logs its epochs as separate entries, which
+/// may precede older relogged batches.
 fn epoch_falls(partition: &Partition, epoch: LeaderEpoch) -> bool {
     !partition.is_replicated() && partition.epochs().last().is_some_and(|last| last > epoch)
 }

@@ -1,16 +1,16 @@
-//! Time as an argument: logic is told what time it is and never asks.
+//! Time types. Logic receives the current time as an argument and never reads a clock.
 
 use core::ops::Add;
 use core::time::Duration;
 
 use ringmain_wire::ids::TimestampMs;
 
-/// Nanoseconds on a clock that never goes back; its zero means nothing. Everything that can expire is measured on it.
+/// Nanoseconds on a monotonic clock with an arbitrary origin. All deadlines are measured on it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Mono(pub u64);
 
 impl Mono {
-    /// Time since `earlier`; zero if that lies ahead.
+    /// Returns the time since `earlier`, or zero if `earlier` is later.
     pub const fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
@@ -19,13 +19,13 @@ impl Mono {
 impl Add<Duration> for Mono {
     type Output = Self;
 
-    /// Saturates at the end of time, some five hundred years away.
+    /// Saturates at the maximum value, about five hundred years.
     fn add(self, span: Duration) -> Self {
         Self(self.0.saturating_add(u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)))
     }
 }
 
-/// Both clocks: the first read before every event, the second once a turn.
+/// Readings of both clocks. The monotonic clock is read before every event, and the wall clock once per iteration.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Now {
     /// For deadlines.

@@ -1,6 +1,6 @@
 //! Descriptions of changes for the audit log.
 
-/// What a request is about to change.
+/// Describes what a request is about to change.
 #[derive(Debug)]
 pub struct Description {
     /// The kind of change, and what it applies to.

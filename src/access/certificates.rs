@@ -1,4 +1,4 @@
-//! Which user a client is that shows a certificate, by rules that are written as Kafka's `ssl.principal.mapping.rules`.
+//! Maps client certificates to users, with rules in the format of Kafka's `ssl.principal.mapping.rules`.
 
 use core::fmt;
 use std::sync::Arc;
@@ -7,10 +7,10 @@ use super::distinguished_name;
 use super::name_rule::{NameRule, next};
 use super::users::is_name;
 
-/// The rule that takes the whole name.
+/// The rule that uses the whole distinguished name.
 const DEFAULT: &str = "DEFAULT";
 
-/// The rules, of which the first counts that describes a certificate's name.
+/// The mapping rules. The first one that matches a certificate's name applies.
 #[derive(Clone)]
 pub struct UserRules {
     text: Arc<str>,
@@ -18,14 +18,14 @@ pub struct UserRules {
 }
 
 impl UserRules {
-    /// Reads rules, with commas between them.
+    /// Parses comma-separated rules.
     ///
     /// # Errors
-    /// What is wrong with which of them.
+    /// Returns a message that says which rule is invalid and why.
     pub fn parse(text: &str) -> Result<Self, String> {
         let (mut rules, mut rest) = (Vec::new(), text.trim());
         while !rest.is_empty() {
-            // Nothing between two commas is no rule, as with Kafka.
+            // As in Kafka, an empty entry between two commas is ignored.
             if let Some(after) = rest.strip_prefix(',') {
                 rest = after.trim_start();
                 continue;
@@ -46,8 +46,7 @@ impl UserRules {
         Ok(Self { text: text.into(), rules: rules.into() })
     }
 
-    /// The user that a client is which has shown this certificate, in DER; none where no rule describes its name, or what one makes of it
-    /// is no name of a user.
+    /// Returns the user for a client certificate in DER. `None` if no rule matches its name or the result is not a valid user name.
     pub fn user_of(&self, certificate: &[u8]) -> Option<Arc<str>> {
         let (_, read) = x509_parser::parse_x509_certificate(certificate).ok()?;
         self.user_named(&distinguished_name::written(read.subject()))
@@ -60,7 +59,7 @@ impl UserRules {
 }
 
 impl Default for UserRules {
-    /// Names as they are.
+    /// Uses names unchanged.
     fn default() -> Self {
         Self { text: DEFAULT.into(), rules: [NameRule::Whole].into() }
     }

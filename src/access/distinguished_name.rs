@@ -1,9 +1,9 @@
-//! Names of certificates' holders as Java prints them, which is how Kafka calls its users: RFC 2253, the last part first.
+//! Formats the distinguished names of certificates as Java does, which is how Kafka names its users: RFC 2253, last component first.
 
 use x509_parser::asn1_rs::{Any, Tag, ToDer};
 use x509_parser::x509::{AttributeTypeAndValue, RelativeDistinguishedName, X509Name};
 
-/// Attributes that RFC 2253 has a word for. All others go by their numbers.
+/// The attributes that have a keyword in RFC 2253. All others are identified by their OID.
 const KEYWORDS: [(&str, &str); 9] = [
     ("2.5.4.3", "CN"),
     ("2.5.4.6", "C"),
@@ -15,7 +15,7 @@ const KEYWORDS: [(&str, &str); 9] = [
     ("0.9.2342.19200300.100.1.1", "UID"),
     ("0.9.2342.19200300.100.1.25", "DC"),
 ];
-/// What Java takes for text. It reads the bytes of all of them as UTF-8.
+/// The ASN.1 types that Java treats as strings. It decodes all of them as UTF-8.
 const TEXTS: [Tag; 6] = [
     Tag::Utf8String,
     Tag::PrintableString,
@@ -25,7 +25,7 @@ const TEXTS: [Tag; 6] = [
     Tag::BmpString,
 ];
 
-/// The whole name, as in `CN=ann,OU=Orders,C=DE`.
+/// Formats the whole name, as in `CN=ann,OU=Orders,C=DE`.
 pub(super) fn written(name: &X509Name<'_>) -> String {
     let part = |part: &RelativeDistinguishedName<'_>| joined(part.iter().map(attribute), "+");
     let mut parts: Vec<String> = name.iter_rdn().map(part).collect();
@@ -48,13 +48,13 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
     }
 }
 
-/// The value with its type and length, in hexadecimal digits.
+/// Returns the value's DER encoding, including its tag and length, in hexadecimal.
 fn encoded(value: &Any<'_>) -> String {
     let bytes = value.to_der_vec().expect("what was read can be written");
     joined(bytes.iter().map(|byte| format!("{byte:02x}")), "")
 }
 
-/// With a backslash before what has a meaning of its own, and before blanks at both ends.
+/// Escapes special characters and leading and trailing blanks with a backslash.
 fn escaped(text: &str) -> String {
     const MEANING_SOMETHING: &str = ",=+<>#;\"\\";
     let is_blank = |letter| matches!(letter, ' ' | '\r');

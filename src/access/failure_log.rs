@@ -1,4 +1,5 @@
-//! Decides which failed logins get a line in the log: the first of each user and address in a period, and a count of the rest at its end.
+//! Rate-limits the logging of failed logins: the first failure of each user and address in a period is logged, and a count of the rest at
+//! its end.
 
 use core::net::IpAddr;
 use core::time::Duration;
@@ -7,14 +8,14 @@ use std::collections::BTreeMap;
 use ringmain_shard::time::Mono;
 
 const PERIOD: Duration = Duration::from_secs(10);
-/// Sources that get lines of their own in one period.
+/// The maximum number of sources that get their own log lines in one period.
 const SOURCES_MAX: usize = 256;
-/// User names of one address that do, so that a client that tries many names hides no other client.
+/// The maximum number of user names per address that get their own lines, so that a client that tries many names cannot hide other clients.
 const USERS_PER_ADDRESS_MAX: usize = 16;
-/// Longer user names are cut: the client chooses them.
+/// Longer user names are truncated, because the client chooses them.
 const USER_BYTES_MAX: usize = 256;
 
-/// Where failed logins come from. A part is `None` if it is unknown, or stands for all that exceed a bound.
+/// The source of failed logins. A field is `None` if it is unknown or stands for all sources beyond a limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Source {
     pub address: Option<IpAddr>,
@@ -30,7 +31,7 @@ pub struct FailureLog {
 }
 
 impl FailureLog {
-    /// A login has failed. Returns its source if it is to be logged now.
+    /// Records a failed login. Returns its source if it should be logged now.
     pub fn handle_failure(
         &mut self,
         now: Mono,
@@ -56,7 +57,7 @@ impl FailureLog {
         None
     }
 
-    /// When [`poll_repeats`](Self::poll_repeats) is due.
+    /// Returns when [`poll_repeats`](Self::poll_repeats) is due.
     pub const fn deadline(&self) -> Option<Mono> {
         self.period_ends
     }

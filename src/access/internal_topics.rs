@@ -1,19 +1,19 @@
-//! Permissions on the broker's own topics. Their records and settings belong to all groups, transactional ids and topics, so an ACL that
-//! is meant for ordinary topics must not open them.
+//! Restricts ACLs on internal topics. Their records and settings belong to all groups, transactional ids and topics, so an ACL that is
+//! meant for ordinary topics must not grant access to them.
 
 use super::permissions::{Acl, Kind, Operation, Resource};
 use super::vouching::KEYS_TOPIC;
 
-/// The internal topic that groups are kept in.
+/// The internal topic that stores the groups.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
-/// The internal topic that transactional ids are kept in.
+/// The internal topic that stores the transactional ids.
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
-/// Names of topics that keep what the broker itself has to remember.
+/// The names of the topics that store the broker's own state.
 const INTERNAL_TOPICS: &[&str] = &[OFFSETS_TOPIC, TRANSACTIONS_TOPIC, "__share_group_state"];
 
-/// Whether the broker keeps something of its own under this name.
+/// Returns whether this is the name of an internal topic.
 pub fn is_internal(topic: &str) -> bool {
     INTERNAL_TOPICS.contains(&topic)
 }
@@ -21,9 +21,9 @@ pub fn is_internal(topic: &str) -> bool {
 /// Which ACLs can grant an operation on a resource. Super users need none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GrantedBy {
-    /// Any that matches.
+    /// Any matching ACL.
     Any,
-    /// Only one that names the topic in full: no wildcard, no prefix, no ACL on the cluster.
+    /// Only an ACL that names the topic in full: no wildcard, no prefix, no ACL on the cluster.
     Literal,
     Nothing,
 }
@@ -45,7 +45,7 @@ impl GrantedBy {
         }
     }
 
-    /// Whether `acl`, the most specific one that allows the operation, is enough.
+    /// Returns whether `acl`, the most specific ACL that allows the operation, is sufficient.
     pub fn accepts(self, acl: &Acl, resource: Resource<'_>) -> bool {
         match self {
             Self::Any => true,

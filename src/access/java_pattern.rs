@@ -1,27 +1,27 @@
-//! Regular expressions in Java's syntax. What means something else here is put so that it means the same, or refused.
+//! Compiles regular expressions in Java's syntax. Constructs that would have a different meaning here are translated or rejected.
 
 use regex_lite::Regex;
 
-/// The largest program that a pattern may become, in bytes.
+/// The maximum size of a compiled pattern, in bytes.
 const PROGRAM_BYTES_MAX: usize = 256 * 1024;
 
-/// What finds a pattern, and what tells whether a text is one as a whole.
+/// Compiles a pattern into two expressions: one that searches for it, and one that matches a whole text.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Returns a message that says why the pattern is invalid.
 pub(super) fn compile(pattern: &str) -> Result<(Regex, Regex), String> {
     let pattern = translated(pattern)?;
     let build = |pattern: &str| {
         let built = regex_lite::RegexBuilder::new(pattern).size_limit(PROGRAM_BYTES_MAX).build();
         built.map_err(|error| error.to_string())
     };
-    // By itself first: what closes a parenthesis that it has not opened is none.
+    // Compile the pattern alone first, to reject one that closes a parenthesis it has not opened.
     Ok((build(&pattern)?, build(&format!("^(?:{pattern})$"))?))
 }
 
 fn translated(pattern: &str) -> Result<String, String> {
     let mut translated = String::with_capacity(pattern.len());
-    // Where a class has begun, and whether the letter before repeats what stands before that.
+    // The start of the open character class, and whether the previous character was a quantifier.
     let (mut class, mut is_repeated) = (None, false);
     let mut letters = pattern.char_indices();
     while let Some((place, letter)) = letters.next() {
@@ -29,14 +29,14 @@ fn translated(pattern: &str) -> Result<String, String> {
         match letter {
             '\\' => {
                 let escaped = letters.next().map(|(_, escaped)| escaped);
-                // A backslash before these two means another thing here, and nothing before letters beyond ASCII.
+                // An escaped `<` or `>` has a different meaning here, and a non-ASCII character cannot be escaped.
                 let is_itself = |escaped: &char| matches!(escaped, '<' | '>') || !escaped.is_ascii();
                 translated.extend((!escaped.as_ref().is_some_and(is_itself)).then_some('\\'));
                 translated.extend(escaped);
                 continue;
             }
             '[' if class.is_none() => class = Some(place),
-            // At the front of a class it is one of its letters.
+            // At the start of a class, `]` is a literal.
             ']' if class.is_some_and(|begin| !matches!(&pattern[begin..place], "[" | "[^")) => class = None,
             '+' if was_repeated => return Err("possessive quantifiers are not supported".to_owned()),
             '*' | '+' | '?' | '}' if class.is_none() && !pattern[..place].ends_with('(') => {

@@ -1,4 +1,4 @@
-//! Who may come in, and what they may do there. No IO.
+//! Authentication and authorization of clients. No IO.
 
 pub mod certificates;
 pub mod login;

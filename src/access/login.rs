@@ -1,4 +1,4 @@
-//! Logins: what a client and the broker say to each other until it is known who the client is. The protocols carry the messages.
+//! The authentication exchange between a client and the broker. The wire protocols only carry its messages.
 
 use core::fmt;
 use core::time::Duration;
@@ -13,20 +13,20 @@ use super::throttle::LoginThrottle;
 use super::users::Users;
 use super::vouching::Voucher;
 
-/// Who has to log in, from the most lenient mode to the strictest.
+/// The authentication mode, ordered from the most lenient to the strictest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Demand {
-    /// Nobody can.
+    /// Clients cannot authenticate.
     #[default]
     Off,
-    /// Whoever wants to.
+    /// Clients may authenticate.
     Optional,
-    /// Everybody, before anything else.
+    /// Clients must authenticate before anything else.
     Required,
 }
 
 impl Demand {
-    /// The value of `--auth`.
+    /// Returns the corresponding value of `--auth`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Off => "off",
@@ -35,7 +35,7 @@ impl Demand {
         }
     }
 
-    /// The mode that `as u8` gives this number for. One that this release does not know counts as the strictest.
+    /// The inverse of `as u8`. A mode that this release does not know counts as the strictest.
     pub const fn of_number(number: u8) -> Self {
         match number {
             0 => Self::Off,
@@ -45,28 +45,28 @@ impl Demand {
     }
 }
 
-/// How a client wants to log in.
+/// The SASL mechanism that a client has chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Way {
-    /// Without showing the password.
+    /// SCRAM, which does not reveal the password.
     Scram(Mechanism),
-    /// With the password as it is.
+    /// PLAIN, which sends the password in plaintext.
     Plain,
 }
 
-/// Longest message of a login, in bytes.
+/// The maximum size of an authentication message, in bytes.
 const MESSAGE_BYTES_MAX: usize = 16 * 1024;
-/// SASL's name of showing the password.
+/// The SASL name of the plaintext mechanism.
 const PLAIN: &str = "PLAIN";
 
 impl Way {
-    /// The ways that are offered, with SASL's names. A password is only taken as it is where nobody else can read it.
+    /// Returns the offered mechanisms with their SASL names. PLAIN is offered only on encrypted connections.
     pub fn offered(is_encrypted: bool) -> impl Iterator<Item = (&'static str, Self)> {
         let scram = Mechanism::ALL.into_iter().map(|mechanism| (mechanism.name(), Self::Scram(mechanism)));
         scram.chain(is_encrypted.then_some((PLAIN, Self::Plain)))
     }
 
-    /// SASL's name.
+    /// Returns the SASL name.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Scram(mechanism) => mechanism.name(),
@@ -75,28 +75,28 @@ impl Way {
     }
 }
 
-/// What a shard needs for logins.
+/// The authentication settings and state of a shard.
 #[derive(Debug)]
 pub struct Logins {
-    /// The mode in force: that of the cluster. It changes while the node runs.
+    /// The effective mode, which is the cluster's. It can change while the node runs.
     pub demand: Demand,
     /// The `--auth` of this node.
     pub configured: Demand,
     /// The node runs with `--auth-bypass`: it enforces no mode.
     pub is_bypassed: bool,
     pub nonces: Nonces,
-    /// Who clients are that show a certificate; none where nobody is asked for one.
+    /// The rules that map client certificates to users. `None` if no certificates are requested.
     pub certificates: Option<UserRules>,
-    /// After this time Kafka clients have to log in again; never, without it.
+    /// The time after which Kafka clients must re-authenticate. `None` means never.
     pub lifetime: Option<Duration>,
-    /// What the gateway of this node has, if it has one.
+    /// The impersonation credential of this node's gateway, if there is a gateway.
     pub voucher: Option<Voucher>,
     /// Shared with the other shards and the gateway through the voucher.
     pub throttle: Arc<LoginThrottle>,
 }
 
 impl Logins {
-    /// `secret` has to be new with each start, and different on each shard.
+    /// Creates the state of a shard. `secret` must be unique to this run and shard.
     pub fn new(demand: Demand, secret: &[u8; 32]) -> Self {
         Self {
             demand,
@@ -110,56 +110,56 @@ impl Logins {
         }
     }
 
-    /// The same; encrypted clients are asked for certificates, which say by these rules who they are.
+    /// Requests certificates from TLS clients and maps them to users by these rules.
     pub fn with_certificates(self, rules: Option<UserRules>) -> Self {
         Self { certificates: rules, ..self }
     }
 
-    /// The same; Kafka clients have to log in again after this time.
+    /// Requires Kafka clients to re-authenticate after `lifetime`.
     pub fn with_lifetime(self, lifetime: Option<Duration>) -> Self {
         Self { lifetime, ..self }
     }
 
-    /// With `--auth-bypass` set to `is_bypassed`.
+    /// Sets whether the node runs with `--auth-bypass`.
     pub fn with_bypass(self, is_bypassed: bool) -> Self {
         Self { is_bypassed, ..self }
     }
 
-    /// The same where whoever has `voucher` speaks for others.
+    /// Lets the holder of `voucher` impersonate users.
     pub fn with_voucher(self, voucher: Voucher) -> Self {
         Self { throttle: Arc::clone(&voucher.throttle), voucher: Some(voucher), ..self }
     }
 }
 
 impl Default for Logins {
-    /// For a node where nobody logs in.
+    /// Returns the state for a node without authentication.
     fn default() -> Self {
         Self::new(Demand::Off, &[0; 32])
     }
 }
 
-/// How far a client has come with its login.
+/// A client's progress in authenticating.
 #[derive(Debug, Default)]
 pub enum Login {
-    /// It has said nothing of one.
+    /// The client has not started to authenticate.
     #[default]
     None,
-    /// It has said how.
+    /// The client has chosen a mechanism.
     Begun(Way),
-    /// It has to prove that it knows the password.
+    /// The client has to prove that it knows the password.
     Challenged(Mechanism, Arc<str>, Box<(Challenge, Credentials)>),
-    /// Its password is being checked.
+    /// The client's password is being verified.
     Checking(Arc<str>, Credentials),
 }
 
-/// What a client is told next.
+/// The next step of an authentication exchange.
 #[derive(Debug)]
 pub enum Step {
-    /// To go on, with that.
+    /// Send this challenge to the client.
     Challenge(String),
-    /// That it is this user, with what proves the broker in turn.
+    /// The client is authenticated as this user. The message proves the broker's identity in turn.
     Known(Arc<str>, String),
-    /// Nothing before its password is checked, which takes milliseconds.
+    /// Send nothing until the password is verified, which takes milliseconds.
     Check(PasswordCheck),
 }
 
@@ -170,21 +170,21 @@ pub struct PasswordCheck {
 }
 
 impl PasswordCheck {
-    /// Whether it is the right one.
+    /// Returns whether the password is correct.
     pub fn carry_out(self) -> bool {
         self.credentials.accept(&self.password)
     }
 }
 
 impl fmt::Debug for PasswordCheck {
-    /// Without the password.
+    /// Omits the password.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.debug_struct("PasswordCheck").field("credentials", &self.credentials).finish_non_exhaustive()
     }
 }
 
 impl Login {
-    /// How it is being tried.
+    /// Returns the mechanism of the exchange in progress.
     pub fn way(&self) -> Option<Way> {
         match self {
             Self::None => None,
@@ -194,7 +194,7 @@ impl Login {
         }
     }
 
-    /// The user that the client claims to be, once it has named one.
+    /// Returns the user that the client claims to be, once it has named one.
     pub fn user(&self) -> Option<Arc<str>> {
         match self {
             Self::None | Self::Begun(_) => None,
@@ -202,10 +202,10 @@ impl Login {
         }
     }
 
-    /// The next message of the client. Where it fails, the login is over.
+    /// Handles the client's next message. An error ends the exchange.
     ///
     /// # Errors
-    /// Why it is not let in. It is never told more than that it is not.
+    /// Returns the reason for the rejection. The client is only told that it was rejected.
     pub fn handle(&mut self, message: &[u8], users: &Users, logins: &mut Logins) -> Result<Step, Refusal> {
         let begun = core::mem::take(self);
         if message.len() > MESSAGE_BYTES_MAX {
@@ -223,7 +223,7 @@ impl Login {
             Self::Challenged(_, user, challenge) => {
                 let (challenge, credentials) = *challenge;
                 let proof = challenge.finish(message)?;
-                // It may have taken its time, and the password may be another one by now.
+                // The client may have been slow, and the password may have changed in the meantime.
                 if users.keeps(&user, &credentials) {
                     Ok(Step::Known(user, proof))
                 } else {
@@ -240,7 +240,7 @@ impl Login {
         }
     }
 
-    /// The password was checked: gives the user if it was right.
+    /// Handles the result of a password check. Returns the user if the password was correct.
     pub fn handle_checked(&mut self, is_right: bool, users: &Users) -> Result<Arc<str>, Refusal> {
         match core::mem::take(self) {
             Self::Checking(user, credentials) if is_right && users.keeps(&user, &credentials) => Ok(user),

@@ -1,20 +1,20 @@
-//! One rule that makes a user's name of a certificate's: `RULE:pattern/replacement/`, with `L` or `U` behind it for small or capital
-//! letters. Patterns and replacements are Java's.
+//! A rule that maps a certificate's name to a user name: `RULE:pattern/replacement/`, optionally followed by `L` or `U` for lower or upper
+//! case. Patterns and replacements use Java's syntax.
 
 use regex_lite::Regex;
 
 use super::java_pattern;
 
-/// What makes a user's name of a certificate's.
+/// A mapping from a certificate's name to a user name.
 #[derive(Debug)]
 pub(super) enum NameRule {
-    /// Nothing: it is the same.
+    /// Uses the name unchanged.
     Whole,
-    /// What takes the place of what a pattern finds, in names that it describes whole.
+    /// If the pattern matches the whole name, replaces each of its matches.
     Replaced { whole: Regex, found: Regex, by: Vec<Piece>, letters: Letters },
 }
 
-/// What becomes of letters.
+/// The case conversion applied to the result.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Letters {
     Same,
@@ -26,11 +26,11 @@ pub(super) enum Letters {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Piece {
     Text(String),
-    /// What a group of the pattern has found, and nothing where it has not.
+    /// The text captured by a group of the pattern; empty if the group did not match.
     Group(usize),
 }
 
-/// The rule at the front of a text, with what stands behind it.
+/// Parses the rule at the start of `text` and returns it with the remaining text.
 pub(super) fn next(text: &str) -> Result<(NameRule, &str), String> {
     const EXPECTED: &str = "expected DEFAULT or RULE:pattern/replacement/, with \\/ for a slash in it";
     let body = text.strip_prefix("RULE:").ok_or(EXPECTED)?;
@@ -48,7 +48,7 @@ pub(super) fn next(text: &str) -> Result<(NameRule, &str), String> {
     Ok((NameRule::Replaced { whole, found, by, letters }, rest))
 }
 
-/// What stands before the next slash without a backslash, and behind it.
+/// Splits `text` at the next unescaped slash.
 fn until_slash(text: &str) -> Option<(&str, &str)> {
     let mut letters = text.char_indices();
     while let Some((place, letter)) = letters.next() {
@@ -61,8 +61,8 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
     None
 }
 
-/// Takes a replacement apart. A group has as many digits as there are groups for; with Kafka, a `$` before a number that is none's stands for
-/// itself.
+/// Parses a replacement. A group reference takes as many digits as still name an existing group. As in Kafka, a `$` before a number that
+/// names no group is a literal.
 fn pieces(replacement: &str, found: &Regex) -> Result<Vec<Piece>, String> {
     let groups = found.captures_len() - 1;
     let (mut pieces, mut text) = (Vec::new(), String::new());
@@ -80,7 +80,8 @@ fn pieces(replacement: &str, found: &Regex) -> Result<Vec<Piece>, String> {
             }
             '$' => match letters.next().and_then(|letter| letter.to_digit(10)) {
                 None => {
-                    return Err("behind $ comes the number of a group; write \\$ for the letter".to_owned());
+                    return Err("$ must be followed by a group number; write \\$ for a literal dollar sign"
+                        .to_owned());
                 }
                 Some(digit) if digit as usize > groups && groups == 0 => {
                     return Err(format!("the pattern has no group {digit}"));
@@ -115,7 +116,7 @@ fn pieces(replacement: &str, found: &Regex) -> Result<Vec<Piece>, String> {
 }
 
 impl NameRule {
-    /// The user whom a certificate names; none where the rule does not describe that name.
+    /// Returns the user for a certificate's name, or `None` if the rule does not match it.
     pub(super) fn apply(&self, name: &str) -> Option<String> {
         let Self::Replaced { whole, found, by, letters } = self else { return Some(name.to_owned()) };
         let user = whole.is_match(name).then(|| replaced(name, found, by))?;
@@ -127,7 +128,8 @@ impl NameRule {
     }
 }
 
-/// All that a pattern finds is replaced. Unlike here, Java also finds nothing right behind something: `.*` finds two things in `a`.
+/// Replaces all matches of a pattern. Unlike this regex engine, Java also finds an empty match directly after another match: `.*` matches
+/// twice in `a`.
 fn replaced(name: &str, found: &Regex, by: &[Piece]) -> String {
     let (mut user, mut copied, mut from) = (String::new(), 0, 0);
     while let Some(groups) = (from <= name.len()).then(|| found.captures_at(name, from)).flatten() {

@@ -1,18 +1,18 @@
-//! PLAIN (RFC 4616): name and password as they are.
+//! SASL PLAIN (RFC 4616): user name and password in plaintext.
 
 use core::fmt;
 
-/// What a client says who it is.
+/// The credentials that a client presents.
 #[derive(PartialEq, Eq)]
 pub struct PlainLogin<'message> {
-    /// Its name.
+    /// The user name.
     pub user: &'message str,
-    /// Its password, to be checked with [`Credentials::accept`](super::scram::Credentials::accept).
+    /// The password, to be checked with [`Credentials::accept`](super::scram::Credentials::accept).
     pub password: &'message str,
 }
 
 impl<'message> PlainLogin<'message> {
-    /// Takes a message apart; `None` when it is malformed, lacks something, or is for acting as somebody else.
+    /// Parses a message. Returns `None` if it is malformed or incomplete, or asks to act as another user.
     pub fn parse(message: &'message [u8]) -> Option<Self> {
         let mut parts = str::from_utf8(message).ok()?.split('\0');
         let (acts_as, user, password) = (parts.next()?, parts.next()?, parts.next()?);
@@ -22,7 +22,7 @@ impl<'message> PlainLogin<'message> {
 }
 
 impl fmt::Debug for PlainLogin<'_> {
-    /// Without the password.
+    /// Omits the password.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.debug_struct("PlainLogin").field("user", &self.user).finish_non_exhaustive()
     }

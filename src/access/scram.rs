@@ -1,7 +1,7 @@
-//! The broker's side of SCRAM (RFC 5802 and 7677), as Kafka has it, and what is kept of a password.
+//! The server side of SCRAM (RFC 5802 and 7677) as Kafka implements it, and the stored form of passwords.
 //!
-//! Nobody is told whether a user exists: for one that does not, a salt is made up that is always the same for its name, and the login
-//! fails at its end like one with a wrong password.
+//! Clients cannot learn whether a user exists. An unknown user gets a fake salt that is always the same for its name, and the login fails
+//! at the end like one with a wrong password.
 
 use core::fmt;
 use core::num::NonZeroU32;
@@ -11,18 +11,18 @@ use ringmain_client::scram::{
     ITERATIONS_MIN, Mechanism, SaltedPassword, attribute, decode, encode, mask, stored_key, unescape,
 };
 
-/// Rounds for a new password, unless somebody asks for more: as many as Kafka's tools take. What is made up for unknown users has as many.
+/// The default iteration count for a new password, as in Kafka's tools. The fake credentials of unknown users have the same count.
 pub const ITERATIONS_DEFAULT: u32 = ITERATIONS_MIN;
-/// More rounds than Kafka takes would keep its clients too busy.
+/// The maximum iteration count, as in Kafka. More would be too expensive for its clients.
 pub const ITERATIONS_MAX: u32 = 16_384;
-/// Longest salt that is kept, in bytes: those of Kafka's tools have 26.
+/// The maximum length of a stored salt, in bytes. Kafka's tools generate 26.
 pub const SALT_BYTES_MAX: usize = 128;
-/// Bytes of chance from which a salt is made.
+/// The number of random bytes from which a salt is generated.
 pub const SALT_SEED_BYTES: usize = 17;
-/// What a nonce is made of.
+/// The characters allowed in a nonce.
 const PRINTABLE: core::ops::RangeInclusive<char> = '!'..='~';
 
-/// What is kept of a user's password: enough to check it, and not to log in with.
+/// The stored form of a user's password: enough to verify it, but not to log in with.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credentials {
     mechanism: Mechanism,
@@ -30,18 +30,18 @@ pub struct Credentials {
     iterations: NonZeroU32,
     stored_key: Vec<u8>,
     server_key: Vec<u8>,
-    /// Nobody has them: whatever is proved, it is wrong.
+    /// These are fake credentials for an unknown user, which reject every proof.
     is_invented: bool,
 }
 
 impl Credentials {
-    /// Takes milliseconds. `None` with fewer or more rounds than are allowed.
+    /// Derives credentials from a password, which takes milliseconds. Returns `None` if `iterations` is out of range.
     pub fn of_password(mechanism: Mechanism, password: &str, salt: Vec<u8>, iterations: u32) -> Option<Self> {
         let salted = SaltedPassword::derive(mechanism, password.as_bytes(), &salt, allowed(iterations)?);
         Self::of_salted(mechanism, &salted, salt, iterations)
     }
 
-    /// The same where a client has done the rounds, as Kafka's tools do. `None` with fewer or more of them than are allowed.
+    /// Derives credentials from a password that the client has salted, as Kafka's tools do. Returns `None` if `iterations` is out of range.
     pub fn of_salted(
         mechanism: Mechanism,
         salted: &SaltedPassword,
@@ -52,7 +52,7 @@ impl Credentials {
         Self::of_keys(mechanism, salt, iterations, stored_key, server_key)
     }
 
-    /// Those that were [kept](Self::keys); `None` when they are damaged.
+    /// Restores credentials from their [stored keys](Self::keys). Returns `None` if they are corrupt.
     pub fn of_keys(
         mechanism: Mechanism,
         salt: Vec<u8>,
@@ -66,7 +66,7 @@ impl Credentials {
         is_whole.then_some(Self { mechanism, salt, iterations, stored_key, server_key, is_invented })
     }
 
-    /// Those of a user that does not exist. `secret` is the same on all nodes, and nobody else's.
+    /// Returns fake credentials for a user that does not exist. `secret` must be the same on all nodes and unknown outside the cluster.
     pub fn invented(mechanism: Mechanism, user: &str, secret: &[u8]) -> Self {
         let secret = mechanism.signing_key(secret);
         let derive = |purpose: &str| {
@@ -84,35 +84,35 @@ impl Credentials {
         }
     }
 
-    /// Which logins they are for.
+    /// Returns the mechanism that the credentials are for.
     pub const fn mechanism(&self) -> Mechanism {
         self.mechanism
     }
 
-    /// How often a password goes round.
+    /// Returns the iteration count of the key derivation.
     pub const fn iterations(&self) -> u32 {
         self.iterations.get()
     }
 
-    /// What was mixed into the password.
+    /// Returns the salt.
     pub fn salt(&self) -> &[u8] {
         &self.salt
     }
 
-    /// What is to be kept: the key that checks the client's proof, and that of the broker's own.
+    /// Returns the keys to store: the one that verifies the client's proof, and the one that signs the broker's.
     pub fn keys(&self) -> (&[u8], &[u8]) {
         (&self.stored_key, &self.server_key)
     }
 
-    /// Whether this is the password, for those who send it as it is. Takes milliseconds, also for one that is made up.
+    /// Verifies a plaintext password. Takes milliseconds, even for fake credentials.
     pub fn accept(&self, password: &str) -> bool {
         let salted = SaltedPassword::derive(self.mechanism, password.as_bytes(), &self.salt, self.iterations);
         self.is_kept(&salted.stored_key())
     }
 
-    /// In a time that does not tell how much of it is right.
+    /// Compares `key` with the stored key in constant time.
     fn is_kept(&self, key: &[u8]) -> bool {
-        // ring compares nothing but signatures so.
+        // ring offers constant-time comparison only for signatures.
         let signing = self.mechanism.signing_key(&self.server_key);
         let signature = hmac::sign(&signing, &self.stored_key);
         hmac::verify(&signing, key, signature.as_ref()).is_ok() && !self.is_invented
@@ -120,7 +120,7 @@ impl Credentials {
 }
 
 impl fmt::Debug for Credentials {
-    /// Without the keys.
+    /// Omits the keys.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { mechanism, iterations, .. } = self;
         let mut out = out.debug_struct("Credentials");
@@ -132,8 +132,8 @@ fn allowed(iterations: u32) -> Option<NonZeroU32> {
     NonZeroU32::new(iterations).filter(|_| (ITERATIONS_MIN..=ITERATIONS_MAX).contains(&iterations))
 }
 
-/// A salt out of chance. It looks like those of Kafka's tools, 130 bits as a number to the base 36, so that nobody tells by it whether a user
-/// was made up.
+/// Generates a salt from random bytes. Like those of Kafka's tools it is a 130-bit number in base 36, so that it does not reveal whether a
+/// user is fake.
 pub fn salt(mut seed: [u8; SALT_SEED_BYTES]) -> Vec<u8> {
     const BASE: u16 = 36;
     seed[0] &= 3;
@@ -151,24 +151,24 @@ pub fn salt(mut seed: [u8; SALT_SEED_BYTES]) -> Vec<u8> {
     digits
 }
 
-/// Why a login has failed: for the log, as clients are told the same of each.
+/// The reason why a login has failed. It is only logged; clients get the same error for all reasons.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// The message is none of SCRAM.
+    /// The message is not valid SCRAM.
     Malformed,
-    /// The client wants what is not offered: to bind the login to its channel, to act as another user, or an extension.
+    /// The client has requested something unsupported: channel binding, acting as another user, or an extension.
     NotOffered,
-    /// The client has answered another login, or says something else of its channel than at first.
+    /// The client has responded to a different challenge, or its channel binding differs from its first message.
     Changed,
     /// The password is wrong, or there is no such user.
     WrongProof,
-    /// The client has shown a certificate that is no user's, and no password.
+    /// The client has presented no password and a certificate that maps to no user.
     Nameless,
-    /// The client has logged in before, as another user.
+    /// The client has already logged in as a different user.
     OtherUser,
-    /// The client has not tried to log in, and has to.
+    /// The client has not tried to log in, although that is required.
     NotTried,
-    /// Nobody can tell now: the same may succeed soon.
+    /// The login cannot be verified right now. A retry may succeed soon.
     NotNow,
 }
 
@@ -177,27 +177,27 @@ pub enum Refusal {
 pub struct Opening {
     user: String,
     nonce: String,
-    /// What it says of its channel and of whom it acts as, which it has to repeat.
+    /// The GS2 header (channel binding and authorization identity), which the client has to repeat.
     header: String,
-    /// The rest, which is signed.
+    /// The rest of the message, which is signed.
     signed: String,
 }
 
-/// A login whose proof is awaited.
+/// A login that is waiting for the client's proof.
 pub struct Challenge {
     credentials: Credentials,
     header: String,
     client_nonce: String,
     nonce: String,
-    /// All that both sides have said.
+    /// The messages that both sides have exchanged so far.
     login: String,
 }
 
 impl Opening {
-    /// Takes it apart.
+    /// Parses a client's first message.
     ///
     /// # Errors
-    /// When it cannot be answered.
+    /// Returns an error if the message is malformed or requests something unsupported.
     pub fn parse(message: &[u8]) -> Result<Self, Refusal> {
         let message = str::from_utf8(message).map_err(|_| Refusal::Malformed)?;
         let mut parts = message.splitn(3, ',');
@@ -206,7 +206,7 @@ impl Opening {
             _ => return Err(Refusal::Malformed),
         };
         match binding {
-            // One that could bind, and was not offered to, says so.
+            // `y` means that the client supports channel binding but was not offered it.
             "n" | "y" => {}
             _ if binding.starts_with("p=") => return Err(Refusal::NotOffered),
             _ => return Err(Refusal::Malformed),
@@ -229,13 +229,13 @@ impl Opening {
         Ok(Self { nonce: nonce.to_owned(), header, signed: signed.to_owned(), user })
     }
 
-    /// Who wants to log in.
+    /// Returns the user who wants to log in.
     pub fn user(&self) -> &str {
         &self.user
     }
 
-    /// Asks for a proof. `nonce` has to be new and hard to guess, of printable letters without a comma; where there is no such user the
-    /// credentials are [invented](Credentials::invented).
+    /// Creates the challenge that asks for a proof. `nonce` must be fresh, unpredictable, and consist of printable characters other than a
+    /// comma. For an unknown user, pass [fake](Credentials::invented) credentials.
     pub fn challenge(self, credentials: Credentials, nonce: &str) -> (Challenge, String) {
         let Self { nonce: client_nonce, header, signed, .. } = self;
         let nonce = format!("{client_nonce}{nonce}");
@@ -246,20 +246,20 @@ impl Opening {
 }
 
 impl Challenge {
-    /// Checks the client's proof. What is returned proves the broker in turn, and is the last message.
+    /// Verifies the client's proof and returns the final message, which proves the broker's identity in turn.
     ///
     /// # Errors
-    /// When the client is not let in.
+    /// Returns an error if the client is rejected.
     pub fn finish(self, message: &[u8]) -> Result<String, Refusal> {
         let Self { credentials, header, client_nonce, nonce, login } = self;
         let message = str::from_utf8(message).map_err(|_| Refusal::Malformed)?;
-        // Whatever extension there may be stands before it.
+        // The proof comes last, after any extensions.
         let (answer, proof) = message.rsplit_once(",p=").ok_or(Refusal::Malformed)?;
         let mut parts = answer.split(',');
         let binding = attribute(&mut parts, 'c').and_then(decode).ok_or(Refusal::Malformed)?;
         let answered = attribute(&mut parts, 'r').ok_or(Refusal::Malformed)?;
         let proof = decode(proof).ok_or(Refusal::Malformed)?;
-        // librdkafka before 2.6.1 says its own nonce twice.
+        // librdkafka before 2.6.1 sends its own nonce twice.
         let is_answer = answered == nonce || answered.strip_prefix(&client_nonce) == Some(&nonce);
         if binding != header.as_bytes() || !is_answer {
             return Err(Refusal::Changed);
@@ -279,7 +279,7 @@ impl Challenge {
 }
 
 impl fmt::Debug for Challenge {
-    /// Without what is secret.
+    /// Omits the secrets.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.debug_struct("Challenge").field("credentials", &self.credentials).finish_non_exhaustive()
     }

@@ -1,6 +1,6 @@
-//! How many connections of clients a node has, in all and from each address.
+//! Counts and limits a node's client connections, in total and per address.
 //!
-//! All shards count in the same atomic numbers, when a connection begins and when it ends. No request looks at them.
+//! All shards update the same atomic counters when a connection opens or closes. Requests never touch them.
 
 use core::fmt;
 use core::hash::{Hash, Hasher};
@@ -11,15 +11,15 @@ use core::sync::atomic::Ordering::SeqCst;
 use std::hash::DefaultHasher;
 use std::sync::Arc;
 
-/// A slot has a count in its low bits, and above them a digest of the address that it counts for. With a count of 0 it is free.
+/// A slot holds a count in its low bits and a hash of its address in the remaining bits. A slot with a count of 0 is free.
 const COUNT_BITS: u32 = 24;
 const COUNT_MASK: u64 = (1 << COUNT_BITS) - 1;
-/// Slots in a row, of which an address takes one.
+/// The number of slots per row. An address uses one slot of its row.
 const ROW_SLOTS: usize = 32;
-/// 4 MiB.
+/// The maximum number of slots, which take 4 MiB.
 const SLOTS_MAX: usize = 1 << 19;
 
-/// What the operator allows.
+/// The configured limits.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ConnectionLimits {
     pub of_node: Option<NonZeroU32>,
@@ -33,20 +33,20 @@ pub enum Full {
     Address(IpAddr, NonZeroU32),
 }
 
-/// The counts. View: one node.
+/// The connection counters. View: one node.
 #[derive(Debug, Default)]
 pub struct Seats {
     limits: ConnectionLimits,
-    /// What the descriptors of all shards leave room for.
+    /// The number of connections that the file descriptors of all shards allow.
     room: u64,
     taken: AtomicU64,
-    /// None where addresses have no limit.
+    /// The per-address counters. Empty if there is no per-address limit.
     slots: Box<[AtomicU64]>,
-    /// Nobody outside can tell which addresses share a row.
+    /// The secret hash seed, so that clients cannot tell which addresses share a row.
     seed: u64,
 }
 
-/// One connection is counted for as long as this lives.
+/// A connection permit. The connection is counted until this is dropped.
 #[derive(Debug)]
 pub struct Seat {
     seats: Arc<Seats>,
@@ -54,31 +54,31 @@ pub struct Seat {
 }
 
 impl Seats {
-    /// Of a node whose descriptors leave `room` for so many connections.
+    /// Creates the counters of a node whose file descriptors allow `room` connections.
     pub fn new(limits: ConnectionLimits, room: u64, seed: u64) -> Self {
         let seats = Self { limits, room, seed, ..Self::default() };
-        // A quarter of them in use at most, so that rows do not fill up.
+        // Keep at most a quarter of the slots in use, so that rows do not fill up.
         let wanted = usize::try_from(seats.limit().saturating_mul(4)).unwrap_or(SLOTS_MAX);
         let slots = limits.of_address.map_or(0, |_| wanted.clamp(ROW_SLOTS, SLOTS_MAX));
         Self { slots: (0..slots).map(|_| AtomicU64::new(0)).collect(), ..seats }
     }
 
-    /// Connections that are counted now.
+    /// Returns the current number of connections.
     pub fn taken(&self) -> u64 {
         self.taken.load(SeqCst)
     }
 
-    /// How many there can be, by the setting or for want of descriptors.
+    /// Returns the maximum number of connections, as limited by the setting or by file descriptors.
     pub fn limit(&self) -> u64 {
         self.limits.of_node.map_or(self.room, |limit| self.room.min(limit.get().into()))
     }
 
-    /// Counts a connection.
+    /// Acquires a permit for a connection.
     ///
     /// # Errors
-    /// When it is one too many.
+    /// Returns an error if the connection would exceed a limit.
     pub fn take(self: &Arc<Self>, address: Option<IpAddr>) -> Result<Seat, Full> {
-        // The address first: one that is at its limit must not hold the node's last seat, not even for a moment.
+        // Check the address first: one that is at its limit must not hold the node's last permit, even briefly.
         let slot = match address.zip(self.limits.of_address) {
             Some((address, limit)) => self.count_address(address, limit)?,
             None => None,
@@ -91,7 +91,8 @@ impl Seats {
         }
     }
 
-    /// The slot in which it is counted. None where others fill its row: better one too many than one refused for no reason.
+    /// Counts a connection from `address` and returns its slot. Returns `None` if other addresses fill its row: admitting one too many is
+    /// better than a wrongful rejection.
     fn count_address(&self, address: IpAddr, limit: NonZeroU32) -> Result<Option<usize>, Full> {
         let mut hasher = DefaultHasher::new();
         (self.seed, address).hash(&mut hasher);
@@ -107,7 +108,7 @@ impl Seats {
                 .find_map(|place| Some((place, self.slots[place].fetch_update(SeqCst, SeqCst, how).ok()?)))
         };
         let Some((place, before)) = change(&join).or_else(|| change(&claim)) else { return Ok(None) };
-        // Two shards may have claimed a slot each for the same address.
+        // Two shards may each have claimed a slot for the same address.
         let others = row.filter(|&other| other != place).map(|other| count(self.slots[other].load(SeqCst)));
         if count(before) + others.sum::<u64>() >= limit.get().into() {
             self.slots[place].fetch_sub(1, SeqCst);

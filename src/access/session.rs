@@ -1,4 +1,4 @@
-//! How far a client is with saying who it is, and for how long that counts.
+//! A connection's authentication state and the lifetime of its session.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -8,31 +8,31 @@ use ringmain_shard::time::Mono;
 use super::login::{Login, Way};
 use super::scram::Refusal;
 
-/// Who has logged in logs in again after this time at the earliest, as with Kafka.
+/// The minimum time before a client may re-authenticate, as in Kafka.
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
 
-/// How far a client has come.
+/// The authentication state of a connection.
 #[derive(Debug, Default)]
 pub struct Admission {
-    /// The login that it is at.
+    /// The login in progress.
     pub login: Login,
-    /// Messages of that come without requests around them.
+    /// The login's SASL messages arrive raw, not wrapped in requests.
     pub speaks_bare_sasl: bool,
-    /// It is served nothing before it has logged in.
+    /// The client must authenticate before it is served.
     pub is_needed: bool,
-    /// What the last login has led to.
+    /// The session established by the last login.
     pub session: Option<Session>,
-    /// It was refused, and has until then to hear of it.
+    /// The client was rejected and has until this time to receive the response.
     pub leaves_at: Option<Mono>,
     /// Rights have changed since its running fetch was authorized, so the response carries no records.
     pub is_fetch_void: bool,
 }
 
 impl Admission {
-    /// A login went well.
+    /// Starts a session after a successful login.
     ///
     /// # Errors
-    /// When the client was somebody else before: what it has asked then would be answered to that one.
+    /// Returns an error if the client was a different user before, because responses to that user's requests would go to the new one.
     pub fn begin(&mut self, session: Session) -> Result<(), Refusal> {
         if self.session.as_ref().is_some_and(|before| before.user != session.user) {
             return Err(Refusal::OtherUser);
@@ -41,45 +41,45 @@ impl Admission {
         Ok(())
     }
 
-    /// Whether its connection may end.
+    /// Returns whether the connection may be closed.
     pub fn may_leave(&self, now: Mono) -> bool {
         self.leaves_at.is_none_or(|leaves_at| leaves_at <= now)
     }
 
-    /// Whether the client may begin a login now: not while it is at one, and again only where it has to.
+    /// Returns whether the client may begin a login now: none may be in progress, and re-authentication is allowed only if sessions expire.
     pub fn may_begin(&self, now: Mono, way: Way) -> bool {
         let is_due = self.session.as_ref().is_none_or(|session| session.may_renew(now, way));
         is_due && self.login.way().is_none()
     }
 
-    /// Whether it has logged in, and that counts no longer.
+    /// Returns whether the client has a session that has expired.
     pub fn is_over(&self, now: Mono) -> bool {
         self.session.as_ref().is_some_and(|session| session.is_over(now))
     }
 }
 
-/// What is known of a client since its last login.
+/// The session established by a client's last login.
 #[derive(Clone, Debug)]
 pub struct Session {
     pub user: Arc<str>,
     way: Way,
     since: Mono,
-    /// How long it counts; always, without that.
+    /// How long the session is valid. `None` means forever.
     lifetime: Option<Duration>,
 }
 
 impl Session {
-    /// Begins now.
+    /// Creates a session that starts at `since`.
     pub const fn new(user: Arc<str>, way: Way, since: Mono, lifetime: Option<Duration>) -> Self {
         Self { user, way, since, lifetime }
     }
 
-    /// Whether its client may log in again now: in the same way, only where that is needed, and not all the time.
+    /// Returns whether the client may re-authenticate now: only with the same mechanism, only if the session expires, and not too often.
     fn may_renew(&self, now: Mono, way: Way) -> bool {
         self.lifetime.is_some() && way == self.way && now.since(self.since) >= AGAIN_AFTER
     }
 
-    /// Whether it counts no longer.
+    /// Returns whether the session has expired.
     fn is_over(&self, now: Mono) -> bool {
         self.lifetime.is_some_and(|lifetime| now.since(self.since) >= lifetime)
     }

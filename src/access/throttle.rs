@@ -28,10 +28,10 @@ use ringmain_shard::time::Mono;
 pub const REJECTION_DELAY: Duration = Duration::from_secs(1);
 /// Longest delay of a failure. It is shorter than the 10 s that a connection has to log in.
 const DELAY_MAX: Duration = Duration::from_secs(8);
-/// Failures in a row that are reported without delay.
+/// The number of consecutive failures that are reported without delay.
 const UNDELAYED_FAILURES: u32 = 5;
 
-/// Slots of each table.
+/// The number of slots in each table.
 const SLOTS: usize = 1 << 14;
 /// The table with the hashes of users and addresses that have logged in. The tables of the limits come before it.
 const KNOWN_TABLE: usize = 5;
@@ -55,7 +55,7 @@ struct Limit {
     table: usize,
     /// The time in which one failure drains.
     interval: Duration,
-    /// Failures that a bucket holds.
+    /// The number of failures that a bucket holds.
     capacity: u32,
 }
 
@@ -78,7 +78,7 @@ pub struct Attempt<'a> {
 }
 
 impl LoginThrottle {
-    /// `seed` has to be secret.
+    /// Creates a throttle. `seed` must be secret.
     pub(crate) const fn new(seed: u64) -> Self {
         Self { seed, slots: OnceLock::new() }
     }
@@ -105,7 +105,7 @@ impl LoginThrottle {
         None
     }
 
-    /// Whether [`admit`](Self::admit) would succeed now.
+    /// Returns whether [`admit`](Self::admit) would succeed now.
     pub fn would_admit(&self, now: Mono, user: &str, address: Option<IpAddr>) -> bool {
         self.admit(now, user, address).map(Attempt::refund).is_some()
     }
@@ -123,19 +123,19 @@ impl LoginThrottle {
 }
 
 impl<'a> Attempt<'a> {
-    /// The password was right.
+    /// Records that the password was correct.
     pub fn succeed(self) {
         let (hash, known) = self.pair;
         known.store(hash, Relaxed);
         self.refund();
     }
 
-    /// The password was wrong. Returns how long to wait before the client hears that.
+    /// Records that the password was wrong. Returns how long to delay the response.
     pub fn fail(self) -> Duration {
         self.delay.min(DELAY_MAX)
     }
 
-    /// The attempt has revealed nothing about the password.
+    /// Refunds an attempt that has revealed nothing about the password.
     pub fn refund(self) {
         for (bucket, nanos) in self.charges {
             bucket.fetch_sub(nanos, Relaxed);
@@ -157,13 +157,13 @@ impl<'a> Attempt<'a> {
 }
 
 impl fmt::Debug for LoginThrottle {
-    /// Without the seed and the tables.
+    /// Omits the seed and the tables.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str("LoginThrottle")
     }
 }
 
-/// The address that limits count: for IPv6 the /64 network, because one host can use all of its addresses.
+/// Returns the address that limits apply to: for IPv6 the /64 network, because one host can use all of its addresses.
 pub fn network_of(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),

@@ -1,4 +1,4 @@
-//! Users: who can log in, and what is kept of their passwords. Every shard has them from the metadata log.
+//! Users and their stored credentials. Every shard gets them from the metadata log.
 
 use core::fmt;
 use std::collections::BTreeMap;
@@ -10,12 +10,12 @@ use ringmain_wire::native::users::{
 
 use super::scram::{Credentials, SALT_BYTES_MAX};
 
-/// Longest name of a user, in bytes. Names of certificates are long.
+/// Maximum length of a user name, in bytes. Certificate subjects can be long.
 pub const NAME_BYTES_MAX: usize = 1_024;
-/// Users that there may be.
+/// Maximum number of users.
 pub const USERS_MAX: usize = 100_000;
 
-/// Whether a user can have that name.
+/// Returns whether `name` is a valid user name.
 pub fn is_name(name: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.chars().any(char::is_control)
 }
@@ -23,19 +23,19 @@ pub fn is_name(name: &str) -> bool {
 /// A user.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct User {
-    /// Whether it may do everything.
+    /// Whether the user is a superuser, who may do everything.
     pub is_super: bool,
-    /// How it can log in.
+    /// The user's credentials, by mechanism.
     pub logins: BTreeMap<Mechanism, Credentials>,
 }
 
 impl User {
-    /// Whether nothing is left of it.
+    /// Returns whether the user is no superuser and has no credentials, and so no longer exists.
     pub fn is_gone(&self) -> bool {
         !self.is_super && self.logins.is_empty()
     }
 
-    /// As clients are told of it.
+    /// Returns the description of the user for clients.
     pub fn describe(&self, name: &str) -> UserDescription {
         let login = |(&mechanism, kept): (&Mechanism, &Credentials)| LoginDescription {
             mechanism: number_of(mechanism),
@@ -46,7 +46,7 @@ impl User {
     }
 }
 
-/// Kafka's number of a mechanism.
+/// Returns Kafka's code for a mechanism.
 pub const fn number_of(mechanism: Mechanism) -> u8 {
     match mechanism {
         Mechanism::Sha256 => 1,
@@ -54,12 +54,12 @@ pub const fn number_of(mechanism: Mechanism) -> u8 {
     }
 }
 
-/// The mechanism that Kafka numbers so.
+/// Returns the mechanism for one of Kafka's codes.
 pub fn mechanism_of(number: u8) -> Option<Mechanism> {
     Mechanism::ALL.into_iter().find(|&mechanism| number_of(mechanism) == number)
 }
 
-/// What is kept of a password, for others to keep.
+/// Converts credentials to their wire format.
 pub fn kept_of(credentials: &Credentials) -> KeptPassword {
     let (stored_key, server_key) = credentials.keys();
     KeptPassword {
@@ -70,36 +70,36 @@ pub fn kept_of(credentials: &Credentials) -> KeptPassword {
     }
 }
 
-/// The inverse; none if that cannot be.
+/// Converts credentials from their wire format. Returns `None` if they are invalid.
 pub fn credentials_of(mechanism: Mechanism, kept: KeptPassword) -> Option<Credentials> {
     let KeptPassword { salt, iterations, stored_key, server_key } = kept;
     Credentials::of_keys(mechanism, salt, iterations, stored_key, server_key)
 }
 
-/// What becomes of a user.
+/// A change to a user.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AlterUser {
-    /// Its name.
+    /// The user's name.
     pub name: String,
-    /// It is to come into being.
+    /// Whether the user is to be created.
     pub is_new: bool,
-    /// A way to log in that is taken away has to be there.
+    /// Whether credentials that are removed must exist.
     pub must_exist: bool,
-    /// Whether it may do everything from now on; none leaves that as it is.
+    /// The new superuser flag. `None` leaves it unchanged.
     pub is_super: Option<bool>,
-    /// Bytes that nobody can guess, for the [secret](Users) that goes with the first user.
+    /// Unpredictable bytes for the [secret](Users) that is created with the first user.
     pub chance: Vec<u8>,
-    /// Ways to log in that are set or taken away.
+    /// The credentials to set or remove, by mechanism.
     pub logins: Vec<(Mechanism, Option<Credentials>)>,
 }
 
 impl AlterUser {
-    /// What a request asks for; why it cannot be otherwise.
+    /// Parses a request, or returns why it is invalid.
     pub fn parse(request: AlterUserRequest) -> Result<Self, String> {
         let AlterUserRequest { name, is_new, must_exist, is_super, logins } = request;
         let login = |LoginChange { mechanism, kept }| {
             let Some(mechanism) = mechanism_of(mechanism) else {
-                return Err(format!("there is no way to log in with the number {mechanism}"));
+                return Err(format!("unknown authentication mechanism {mechanism}"));
             };
             let credentials = match kept {
                 None => None,
@@ -107,7 +107,7 @@ impl AlterUser {
                     return Err(format!("a salt has 1 to {SALT_BYTES_MAX} bytes"));
                 }
                 Some(kept) => {
-                    Some(credentials_of(mechanism, kept).ok_or("what is to be kept is no password")?)
+                    Some(credentials_of(mechanism, kept).ok_or("the password credentials are invalid")?)
                 }
             };
             Ok((mechanism, credentials))
@@ -116,7 +116,7 @@ impl AlterUser {
         Ok(Self { name, is_new, must_exist, is_super, chance: Vec::new(), logins })
     }
 
-    /// The inverse.
+    /// Converts the change back to a request.
     pub fn request(self) -> AlterUserRequest {
         let Self { name, is_new, must_exist, is_super, logins, .. } = self;
         let login = |(mechanism, credentials): (Mechanism, Option<Credentials>)| LoginChange {
@@ -132,7 +132,7 @@ impl AlterUser {
         }
     }
 
-    /// What the user is then.
+    /// Returns the user with this change applied.
     ///
     /// Replacing the password of one mechanism removes the credentials of the other, which still accept the old password. Adding a
     /// mechanism removes nothing. So a tool that sets one mechanism after the other ends up with both.
@@ -161,38 +161,38 @@ pub struct Users {
     by_name: BTreeMap<String, User>,
     /// The mechanism whose password was set last, by user.
     newest: BTreeMap<String, Mechanism>,
-    /// What passwords of users are made up with that do not exist: the same on all nodes, and known to nobody else.
+    /// Seed of the fake credentials for unknown users. Identical on all nodes and known only to them.
     secret: Secret,
 }
 
-/// Bytes that only the nodes of a cluster have.
+/// A secret shared by the nodes of a cluster.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Secret(pub Vec<u8>);
 
 impl fmt::Debug for Secret {
-    /// Without them.
+    /// Omits the secret bytes.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str("Secret")
     }
 }
 
 impl Users {
-    /// One by name.
+    /// Returns the user with this name.
     pub fn get(&self, name: &str) -> Option<&User> {
         self.by_name.get(name)
     }
 
-    /// All, by name.
+    /// Iterates over all users in name order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &User)> {
         self.by_name.iter().map(|(name, user)| (name.as_str(), user))
     }
 
-    /// How many there are.
+    /// Returns the number of users.
     pub fn count(&self) -> usize {
         self.by_name.len()
     }
 
-    /// What is kept of a user's password. Nobody can tell by it whether there is such a user.
+    /// Returns a user's stored credentials, or fake ones, so that the result does not reveal whether the user exists.
     pub fn credentials(&self, name: &str, mechanism: Mechanism) -> Credentials {
         let kept = self.get(name).and_then(|user| user.logins.get(&mechanism));
         kept.cloned().unwrap_or_else(|| Credentials::invented(mechanism, name, &self.secret.0))
@@ -207,17 +207,17 @@ impl Users {
         newest.cloned().unwrap_or_else(|| self.credentials(name, Mechanism::Sha256))
     }
 
-    /// The secret that goes with the next change: one for ever, which `chance` makes.
+    /// Returns the secret to record with the next change. It is created once, from `chance`, and never changes.
     pub fn secret_with(&self, chance: &[u8]) -> Secret {
         if self.secret.0.is_empty() { Secret(chance.to_vec()) } else { self.secret.clone() }
     }
 
-    /// Whether somebody who was known by this is still.
+    /// Returns whether the user still has these credentials.
     pub(crate) fn keeps(&self, name: &str, credentials: &Credentials) -> bool {
         self.get(name).is_some_and(|user| user.logins.values().any(|kept| kept == credentials))
     }
 
-    /// A user is like that from now on.
+    /// Stores the new state of a user.
     pub fn set(&mut self, name: &str, user: &User, secret: &Secret) {
         if self.secret.0.is_empty() {
             self.secret = secret.clone();

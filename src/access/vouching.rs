@@ -1,4 +1,4 @@
-//! How the HTTP gateway of a node shows its shards that it may speak for others.
+//! Authenticates a node's HTTP gateway to its shards, so that the gateway can impersonate users.
 
 use core::fmt;
 use core::sync::atomic::Ordering::SeqCst;
@@ -10,17 +10,17 @@ use ring::hmac;
 use super::login::Demand;
 use super::throttle::LoginThrottle;
 
-/// The topic in which the gateway keeps which requests were carried out. It is the node's own.
+/// The internal topic in which the gateway records which requests were executed.
 pub const KEYS_TOPIC: &str = "__idempotency_keys";
 
-/// What the gateway calls itself in its hello. That proves nothing, and only gets it the chance to show its secret.
+/// The client name in the gateway's hello. The name proves nothing: it only allows the gateway to present its secret.
 pub const GATEWAY_NAME: &str = concat!("ringmain-http/", env!("CARGO_PKG_VERSION"));
 
 /// Length of the secret.
 const SECRET_BYTES: usize = 32;
 
-/// What the gateway and the shards of a node share for logins: a secret that is drawn at each start and never leaves the process, and the
-/// state that all ports have in common.
+/// Authentication state shared by the gateway and the shards of a node: a secret that is generated at each start and never leaves the
+/// process, and the state that all ports have in common.
 #[derive(Clone)]
 pub struct Voucher {
     secret: Arc<[u8; SECRET_BYTES]>,
@@ -30,7 +30,7 @@ pub struct Voucher {
 }
 
 impl Voucher {
-    /// `secret` has to be new with each start.
+    /// Creates the shared state. `secret` must be new for each run.
     pub fn new(secret: [u8; SECRET_BYTES]) -> Self {
         let seed = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &secret), b"throttle");
         let seed = u64::from_le_bytes(*seed.as_ref().first_chunk().expect("a digest of 256 bits"));
@@ -38,7 +38,8 @@ impl Voucher {
         Self { secret: Arc::new(secret), password_changes: Arc::default(), demand: Arc::default(), throttle }
     }
 
-    /// What the gateway sends to vouch for a caller: the secret, followed by the stamp of the caller's password if it has shown one.
+    /// Returns what the gateway sends to impersonate a caller: the secret, followed by the stamp of the caller's password if one was
+    /// presented.
     pub fn proof(&self, stamp: Option<&[u8]>) -> Vec<u8> {
         [self.secret(), stamp.unwrap_or_default()].concat()
     }
@@ -49,22 +50,23 @@ impl Voucher {
         self.is_known_by(secret).then_some(stamp)
     }
 
-    /// The login mode that the shards enforce. They check every request themselves, so the gateway may learn of a change late.
+    /// Returns the authentication mode that the shards enforce. They check every request themselves, so the gateway may learn of a change
+    /// late.
     pub fn demand(&self) -> Demand {
         Demand::of_number(self.demand.load(SeqCst))
     }
 
-    /// The shards enforce this login mode from now on.
+    /// Records the authentication mode that the shards now enforce.
     pub fn set_demand(&self, demand: Demand) {
         self.demand.store(demand as u8, SeqCst);
     }
 
-    /// A shard has applied the change of a password.
+    /// Records that a shard has applied a password change.
     pub fn note_password_change(&self) {
         self.password_changes.fetch_add(1, SeqCst);
     }
 
-    /// Rises with every change of a password, so that the gateway knows when its cache is stale.
+    /// Returns a counter of password changes, from which the gateway detects that its cache is stale.
     pub fn password_changes(&self) -> u64 {
         self.password_changes.load(SeqCst)
     }
@@ -73,12 +75,12 @@ impl Voucher {
         &*self.secret
     }
 
-    /// Whether somebody who says that has it, too. Takes as long whatever is said.
+    /// Compares `said` with the secret in constant time.
     fn is_known_by(&self, said: &[u8]) -> bool {
         hmac::verify(&self.key(), said, hmac::sign(&self.key(), self.secret()).as_ref()).is_ok()
     }
 
-    /// Stands for these texts, and tells nobody else which they are.
+    /// Returns a keyed digest of `texts`, which reveals nothing about them without the secret.
     pub fn digest(&self, texts: &[&[u8]]) -> hmac::Tag {
         let mut context = hmac::Context::with_key(&self.key());
         for text in texts {
@@ -94,7 +96,7 @@ impl Voucher {
 }
 
 impl fmt::Debug for Voucher {
-    /// Without the secret.
+    /// Omits the secret.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str("Voucher")
     }

@@ -1,19 +1,19 @@
-//! Clients that come to the port of another protocol: known by the bytes that they begin with, and told of in the log.
+//! Detects clients that connect to another protocol's port by their first bytes, and logs them.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
 
 use ringmain_wire::native::frame::FIRST_BYTES;
 
-/// So many bytes tell the protocols apart.
+/// The number of bytes needed to identify a protocol.
 pub const KNOWN_BY_BYTES: usize = 8;
-/// Between two lines that say the same.
+/// Minimum interval between identical log lines.
 const REPEAT_EVERY: Duration = Duration::from_secs(60);
-/// How requests of HTTP begin; the last are those of its second version.
+/// The first bytes of HTTP requests. The last entry is the HTTP/2 preface.
 const METHODS: [[u8; 4]; 10] =
     [*b"GET ", *b"HEAD", *b"POST", *b"PUT ", *b"DELE", *b"OPTI", *b"PATC", *b"CONN", *b"TRAC", *b"PRI "];
 
-/// What a client speaks.
+/// A client's protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Speech {
     Native,
@@ -23,12 +23,12 @@ pub enum Speech {
 }
 
 impl Speech {
-    /// What somebody speaks who begins with these bytes, if it is one of these.
+    /// Identifies the protocol from a connection's first bytes, if it is a known one.
     pub fn of(first: &[u8]) -> Option<Self> {
         match first {
-            // The length of a request below 16 MiB, then the numbers of its API and version, both small.
+            // A request length below 16 MiB, followed by a small API key and version.
             [0, _, _, _, 0, _, 0, _, ..] => Some(Self::Kafka),
-            // The record of a handshake.
+            // A TLS handshake record.
             [0x16, 0x03, ..] => Some(Self::Tls),
             _ if first.starts_with(&FIRST_BYTES) => Some(Self::Native),
             _ => first.first_chunk::<4>().filter(|head| METHODS.contains(head)).map(|_| Self::Http),
@@ -45,22 +45,22 @@ impl Speech {
     }
 }
 
-/// Where a node serves clients; 0 where it does not.
+/// A node's client ports; 0 for those it does not serve.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ClientPorts {
     pub native: u16,
     pub kafka: u16,
     pub kafka_tls: u16,
     pub http: u16,
-    /// Native clients have to encrypt.
+    /// Whether native clients must use TLS.
     pub needs_tls: bool,
 }
 
-/// Tells of clients at the wrong port, and of the right one.
+/// Logs clients that connect to the wrong port, and names the right one.
 #[derive(Debug, Default)]
 pub struct WrongPorts {
     right: ClientPorts,
-    /// When it was told last, by who is served at the port and who came.
+    /// When each warning was last logged, by the port's protocol and the client's.
     pub told: BTreeMap<(Speech, Speech), Duration>,
 }
 
@@ -69,19 +69,19 @@ impl WrongPorts {
         Self { right, told: BTreeMap::new() }
     }
 
-    /// Whether native clients have to encrypt.
+    /// Returns whether native clients must use TLS.
     pub const fn needs_tls(&self) -> bool {
         self.right.needs_tls
     }
 
-    /// Somebody who speaks `spoken` has come to a port where `served` is. `now` is the time since any fixed moment.
+    /// Logs that a client of protocol `spoken` has connected to a port for `served`. `now` is the time since any fixed moment.
     pub fn tell(&mut self, now: Duration, served: Speech, spoken: Speech) {
         if let Some(words) = self.handle(now, served, spoken) {
             tracing::warn!("{words}");
         }
     }
 
-    /// What is to be logged of that, if anything.
+    /// Returns the line to log for such a client, if one is due.
     fn handle(&mut self, now: Duration, served: Speech, spoken: Speech) -> Option<String> {
         let told = self.told.get(&(served, spoken));
         if served == spoken || told.is_some_and(|&told| now.saturating_sub(told) < REPEAT_EVERY) {

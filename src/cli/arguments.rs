@@ -1,4 +1,4 @@
-//! What stands on the command line, apart from the arguments of single commands.
+//! The top-level command line, without the arguments of individual commands.
 
 use std::ffi::OsString;
 
@@ -34,7 +34,7 @@ pub(super) struct Arguments {
     pub(super) command: Command,
 }
 
-/// How every command speaks.
+/// The output options of every command.
 #[derive(Clone, Debug, Args)]
 pub(super) struct OutputArguments {
     /// How results and errors are printed.
@@ -43,7 +43,7 @@ pub(super) struct OutputArguments {
     /// What is logged to stderr: error, warn, info, debug or trace [default: info for serve, else error].
     #[arg(long, global = true, value_name = "LEVEL", value_parser = parse_log_level, help_heading = "Output")]
     pub(super) log: Option<Targets>,
-    /// How it is logged.
+    /// How log lines are printed.
     #[arg(long, global = true, value_enum, default_value_t = Format::Text, help_heading = "Output")]
     pub(super) log_format: Format,
 }
@@ -52,7 +52,7 @@ pub(super) struct OutputArguments {
 pub(super) enum Command {
     /// Run a broker.
     Serve(Box<ServeArguments>),
-    /// See it work: a broker, live orders, and their latencies, until Ctrl-C.
+    /// Run a demo with a broker, live orders and their latencies, until Ctrl-C.
     Demo(DemoArguments),
     /// Topics and their records.
     #[command(arg_required_else_help = true)]
@@ -60,37 +60,37 @@ pub(super) enum Command {
         #[command(subcommand)]
         verb: TopicVerb,
     },
-    /// Consumer groups: who reads which partitions, and how far they are.
+    /// Consumer groups: their assignments and progress.
     #[command(arg_required_else_help = true)]
     Group {
         #[command(subcommand)]
         verb: GroupVerb,
     },
-    /// Transactions: which are open, whose they are, and ending one.
+    /// Transactions: list open ones and their producers, or abort one.
     #[command(arg_required_else_help = true)]
     Txn {
         #[command(subcommand)]
         verb: TxnVerb,
     },
-    /// Users: who can log in.
+    /// Users and their credentials.
     #[command(arg_required_else_help = true)]
     User {
         #[command(subcommand)]
         verb: UserVerb,
     },
-    /// Permissions: who may do what.
+    /// ACLs: who may do what.
     #[command(arg_required_else_help = true)]
     Acl {
         #[command(subcommand)]
         verb: AclVerb,
     },
-    /// Quotas: who may take how much.
+    /// Quotas for users, clients and addresses.
     #[command(arg_required_else_help = true)]
     Quota {
         #[command(subcommand)]
         verb: QuotaVerb,
     },
-    /// Measure a broker, or what this host could do at best.
+    /// Benchmark a broker, or the best that this host could do.
     #[command(arg_required_else_help = true)]
     Bench {
         #[command(subcommand)]
@@ -108,19 +108,19 @@ pub(super) enum Command {
         #[command(subcommand)]
         verb: ConfigVerb,
     },
-    /// Look into the files of a data directory, or write a bundle for a bug report.
+    /// Inspect the files of a data directory, or write a bundle for a bug report.
     #[command(arg_required_else_help = true)]
     Debug {
         #[command(subcommand)]
         verb: DebugVerb,
     },
-    /// What a load needs of disks and network, and what that costs.
+    /// Estimate the disks and network that a load needs, and their cost.
     #[command(arg_required_else_help = true)]
     Plan {
         #[command(subcommand)]
         verb: PlanVerb,
     },
-    /// What on this host costs latency, and changing it.
+    /// Find and change the host settings that add latency.
     #[command(arg_required_else_help = true)]
     Tune {
         #[command(subcommand)]
@@ -132,13 +132,13 @@ pub(super) enum Command {
         #[command(subcommand)]
         verb: GenerateVerb,
     },
-    /// Print what a shell needs to complete commands and flags.
+    /// Print a shell completion script for commands and flags.
     Completions(CompletionsArguments),
     #[command(flatten)]
     NotYet(NotYet),
 }
 
-/// Whether errors about the arguments themselves have to be JSON: asked before they could be parsed.
+/// Returns whether usage errors must be JSON. Works on arguments that could not be parsed.
 pub(super) fn wants_json(arguments: &[OsString]) -> bool {
     let own = arguments.iter().take_while(|argument| *argument != "--");
     let mut previous: Option<&OsString> = None;
@@ -152,7 +152,8 @@ pub(super) fn wants_json(arguments: &[OsString]) -> bool {
     false
 }
 
-/// A level, or directives such as `info,ringmain=debug`: a bare word that is no level would silence everything.
+/// Parses a level, or directives such as `info,ringmain=debug`. A bare word that is not a level is rejected, because it would silence
+/// everything.
 fn parse_log_level(text: &str) -> Result<Targets, String> {
     const LEVELS: &[&str] = &["error", "warn", "info", "debug", "trace"];
     let is_directive =

@@ -1,4 +1,4 @@
-//! `ringmain completions`: what a shell needs to complete commands and flags.
+//! `ringmain completions`: prints shell completion scripts.
 
 use clap::{Args, CommandFactory, ValueEnum};
 use clap_complete::{Shell, generate};
@@ -15,7 +15,7 @@ Examples:
   ringmain completions zsh > ~/.zfunc/_ringmain
   ringmain completions fish > ~/.config/fish/completions/ringmain.fish")]
 pub(super) struct CompletionsArguments {
-    /// For which shell.
+    /// The shell to generate the script for.
     #[arg(value_enum)]
     shell: ShellName,
 }

@@ -34,7 +34,7 @@ Example: ringmain cluster detach --data-dir /var/lib/ringmain
 A node that starts alone on a new data directory refuses to serve once a cluster has claimed it as a member. After this
 command it runs as a single node, and that cluster never sees its records. The broker must be stopped.")]
 pub(in crate::cli) struct DetachArguments {
-    /// The data directory that is refused.
+    /// The data directory of the claimed node.
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
 }
@@ -42,11 +42,11 @@ pub(in crate::cli) struct DetachArguments {
 #[derive(Serialize)]
 struct Detached {
     node: u32,
-    /// Whether a refusal was lifted.
+    /// Whether a cluster's claim was lifted.
     detached: bool,
 }
 
-/// Lifts the refusal of a data directory.
+/// Lifts a cluster's claim on a data directory.
 fn detach(arguments: &DetachArguments, format: Format) -> Result<(), Failure> {
     let path = &arguments.data_dir;
     let Some(node) = stored_node(path) else {

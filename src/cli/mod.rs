@@ -1,6 +1,6 @@
-//! The command line: reads arguments, runs one command, turns its end into an exit code.
+//! The command line: parses the arguments, runs one command, and converts its result to an exit code.
 //!
-//! Results go to stdout, everything else to stderr. Exit codes: 0 fine, 1 failed, 2 not understood.
+//! Results go to stdout, everything else to stderr. Exit codes: 0 success, 1 failure, 2 usage error.
 
 mod arguments;
 mod bench;
@@ -26,7 +26,7 @@ use ringmain_commands::{acl, group, plan, quota, topic, txn, user};
 
 use self::arguments::{Arguments, Command, wants_json};
 
-/// Runs the command that `arguments` (the program's name first) ask for and returns the process's exit code.
+/// Runs the command in `arguments` (the program's name first) and returns the process's exit code.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     let arguments: Vec<OsString> = arguments.into_iter().collect();
     match Arguments::try_parse_from(&arguments) {
@@ -68,7 +68,7 @@ fn dispatch(arguments: Arguments) -> Result<(), Failure> {
     }
 }
 
-/// Prints help and version, or in one line what is wrong with the arguments.
+/// Prints the help, the version, or a one-line usage error.
 fn refuse(error: &clap::Error, arguments: &[OsString]) -> ExitCode {
     let format = if wants_json(arguments) { Format::Json } else { Format::Text };
     match error.kind() {
@@ -78,7 +78,7 @@ fn refuse(error: &clap::Error, arguments: &[OsString]) -> ExitCode {
             ExitCode::SUCCESS
         }
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand if format == Format::Text => {
-            // Without a stderr there is still the exit code.
+            // If stderr is closed, the exit code still reports the error.
             let _ = error.print();
             ExitCode::from(EXIT_USAGE)
         }
@@ -89,7 +89,7 @@ fn refuse(error: &clap::Error, arguments: &[OsString]) -> ExitCode {
     }
 }
 
-/// What clap says in paragraphs, in one line.
+/// Condenses clap's multi-paragraph error into one line.
 fn usage_failure(error: &clap::Error, arguments: &[OsString]) -> Failure {
     let text = error.to_string();
     let message = text.trim_start_matches("error: ").split("\n\n").next().unwrap_or_default();
@@ -99,13 +99,13 @@ fn usage_failure(error: &clap::Error, arguments: &[OsString]) -> Failure {
         _ => None,
     };
     let tips = text.lines().filter_map(|line| line.trim().strip_prefix("tip: "));
-    // Hardly anybody who mistypes an option means it as a file or a topic.
+    // A mistyped option is rarely meant as a file or topic name.
     let tip = tips.into_iter().find(|tip| !tip.starts_with("to pass "));
     let hint = verb.or_else(|| tip.map(str::to_owned)).unwrap_or_else(|| see_help(arguments));
     Failure::usage(message).hint(hint)
 }
 
-/// Somebody left out the noun, as other tools do.
+/// Suggests the full command if the user omitted the noun, as other tools allow.
 fn command_with(verb: &str) -> Option<String> {
     let nouns = Arguments::command();
     let has_verb = |noun: &&clap::Command| noun.find_subcommand(verb).is_some_and(|verb| !verb.is_hide_set());
@@ -113,14 +113,14 @@ fn command_with(verb: &str) -> Option<String> {
     Some(format!("did you mean `ringmain {} {verb}`?", noun.get_name()))
 }
 
-/// The hint where there is no better one: the help of the command that was meant, as far as it was understood.
+/// Returns the fallback hint: the help of the intended command, as far as it was parsed.
 fn see_help(arguments: &[OsString]) -> String {
     let mut command = Arguments::command();
     let mut path = "ringmain".to_owned();
     let mut words = arguments.iter().skip(1).filter_map(|word| word.to_str());
     while let Some(word) = words.next() {
         if word.starts_with('-') {
-            // What every command takes before its name has a value behind it.
+            // Every global option before the command name takes a value.
             let value_follows = !word.contains('=');
             words.by_ref().take(usize::from(value_follows)).for_each(drop);
         } else if let Some(found) = command.find_subcommand(word).cloned() {

@@ -1,4 +1,4 @@
-//! What later versions understand: known here by name, so that it is told apart from a typo.
+//! Commands of later versions, listed by name so that they are not reported as typos.
 
 use clap::Subcommand;
 use ringmain_commands::common::Ignored;
@@ -15,7 +15,7 @@ pub(super) enum NotYet {
     Dr(Ignored),
 }
 
-/// What of a command is not in this version.
+/// Returns the name of the command if this version does not support it.
 pub(super) fn find(command: &Command) -> Option<String> {
     let name = match command {
         Command::NotYet(noun) => noun.name(),

@@ -44,7 +44,7 @@ use crate::cli::config::keys::transactions::{TIMEOUT_MAX, parse_timeout_max};
 
 pub(super) const NATIVE_DEFAULT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7092);
 pub(super) const NATIVE_SHARDS_DEFAULT: u16 = 7100;
-/// More would only wait for each other.
+/// Maximum number of shards per core. More would only wait for each other.
 const SHARDS_A_CORE_MAX: usize = 2;
 
 #[derive(Debug, Args)]
@@ -59,83 +59,82 @@ Every record is synced before it is acknowledged. When the broker can be used it
   ready node=1 shards=4 native=127.0.0.1:7092 kafka=127.0.0.1:9092 …
 SIGTERM, SIGHUP or Ctrl-C stops it.")]
 pub(super) struct ServeArguments {
-    /// Configuration file [default: /etc/ringmain/ringmain.toml if it is there]; `config print` shows what it may say.
+    /// Configuration file [default: /etc/ringmain/ringmain.toml if it is there]; `config print` lists its settings.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Where the data lives; made if it is not there [default: ./ringmain-data].
+    /// The data directory; created if it does not exist [default: ./ringmain-data].
     #[arg(long, value_name = "DIR", value_parser = checked("node.data_dir"))]
     data_dir: Option<String>,
-    /// Number of this node in its cluster [default: the one of its data directory, or that --join brings, else 1].
+    /// Id of this node in its cluster [default: from the data directory, or assigned by --join, else 1].
     #[arg(long, value_name = "N", value_parser = checked("node.id"))]
     node_id: Option<String>,
     /// Shards, one thread and one log each [default: as many as there are cores].
     #[arg(long, value_name = "N", value_parser = checked("node.shards"))]
     shards: Option<String>,
-    /// Where native clients connect; port 0 takes any [default: 127.0.0.1:7092].
+    /// Where native clients connect; port 0 picks a free one [default: 127.0.0.1:7092].
     #[arg(long, value_name = "ADDR", value_parser = checked("listen.native"))]
     native: Option<String>,
-    /// Shard i also listens on BASE+i, or on any free port where that is taken; 0 takes any [default: 7100, any where
-    /// --native is not the default].
+    /// Shard i also listens on BASE+i, or on any free port if that is taken; 0 picks free ports [default: 7100, any where --native is not
+    /// the default].
     #[arg(long, value_name = "BASE", value_parser = checked("listen.native_shards"))]
     native_shards: Option<String>,
     /// Where Kafka clients connect [default: 127.0.0.1:9092, or any port where that is taken].
     #[arg(long, value_name = "ADDR|off", value_parser = checked("listen.kafka"))]
     kafka: Option<String>,
-    /// Where Kafka clients are told to connect [default: where they have].
+    /// The address advertised to Kafka clients [default: the one they connected to].
     #[arg(long, value_name = "HOST[:PORT]", value_parser = checked("listen.advertise"))]
     advertise: Option<String>,
-    /// Whether a topic is created when a Kafka client asks for one that does not exist [default: true].
+    /// Whether to create a topic when a Kafka client requests one that does not exist [default: true].
     #[arg(long, value_name = "true|false", value_parser = checked("topics.auto_create"))]
     auto_create_topics: Option<String>,
-    /// Partitions of a topic for which a Kafka client does not say how many [default: 1].
+    /// Number of partitions for a topic if a Kafka client does not specify it [default: 1].
     #[arg(long, value_name = "N", value_parser = checked("topics.partitions"))]
     topic_partitions: Option<String>,
-    /// Longest transaction timeout that a producer may ask for [default: 15m].
+    /// Maximum transaction timeout that a producer may request [default: 15m].
     #[arg(long, value_name = "TIME", value_parser = checked(TIMEOUT_MAX.name))]
     transaction_timeout_max: Option<String>,
     /// Where HTTP clients, browsers and Prometheus connect [default: 127.0.0.1:8080, or any port where that is taken].
     #[arg(long, value_name = "ADDR|off", value_parser = checked("listen.http"))]
     http: Option<String>,
-    /// Names, besides this host's own, under which browsers may ask for it, as behind a proxy.
+    /// Host names that browsers may use besides this host's own, for example behind a proxy.
     #[arg(long, value_name = "NAME,…")]
     http_names: Option<String>,
-    /// Requests a second that each address may send over HTTP [default: off, any number].
+    /// Maximum HTTP requests per second from each address [default: off, any number].
     #[arg(long, value_name = "N|off", value_parser = checked("listen.http_rate"))]
     http_rate: Option<String>,
 
-    /// How long a shard polls for work before it sleeps, in microseconds: latency against idle CPU [default: off].
+    /// How long a shard polls for work before it sleeps, in microseconds; trades idle CPU for latency [default: off].
     #[arg(long, value_name = "MICROS|off", value_parser = checked("node.spin"))]
     spin: Option<String>,
-    /// What carries out IO: io_uring, or epoll and threads for hosts that block or lack it [default: auto, io_uring where it can
-    /// be had].
+    /// The IO driver: io_uring, or epoll and threads for hosts that block or lack it [default: auto, io_uring where available].
     #[arg(long, value_name = "auto|uring|epoll", value_parser = checked("node.driver"))]
     driver: Option<String>,
-    /// Memory of each shard for records: those that lie in the log only, and the newest that readers are likely to want
-    /// [default: a quarter of what is free, shared by all].
+    /// Memory per shard for records: those that are only in the log, and the newest ones that readers are likely to request [default: a
+    /// quarter of what is free, shared by all].
     #[arg(long, value_name = "SIZE", value_parser = checked("storage.memory"))]
     memory: Option<String>,
-    /// Bytes of each shard's log; at the limit producers are held back until records are in segments [default: 1GiB].
+    /// Maximum size of each shard's log; at the limit, producers wait until records are flushed to segments [default: 1GiB].
     #[arg(long, value_name = "SIZE", value_parser = checked("storage.log_size"))]
     log_size: Option<String>,
-    /// Writes to each shard's log at the same time [default: what `tune disk` found, else 4].
+    /// Concurrent writes to each shard's log [default: what `tune disk` found, else 4].
     #[arg(long, value_name = "N|auto", value_parser = checked("storage.groups_in_flight"))]
     groups_in_flight: Option<String>,
-    /// Largest of these writes, 64KiB to 1MiB [default: what `tune disk` found, else 1MiB].
+    /// Maximum size of one log write, 64KiB to 1MiB [default: what `tune disk` found, else 1MiB].
     #[arg(long, value_name = "SIZE|auto", value_parser = checked("storage.group_size"))]
     group_size: Option<String>,
-    /// Whether log files full of large batches stay as segments, instead of being copied [default: true].
+    /// Whether log files full of large batches are kept as segments instead of being copied [default: true].
     #[arg(long, value_name = "true|false", value_parser = checked("storage.write_once"))]
     write_once: Option<String>,
     /// Throttle a hot partition that shares its shard down to this percentage of its rate; auto only bounds its queue, 100 does neither [default: auto].
     #[arg(long, value_name = "PERCENT|auto", value_parser = checked("storage.hot_share"))]
     hot_share: Option<String>,
-    /// How fast each shard reads old records for copies on other nodes that lack them, in bytes a second [default: 32MiB].
+    /// How fast each shard reads old records for replicas on other nodes that lack them, in bytes per second [default: 32MiB].
     #[arg(long, value_name = "SIZE", value_parser = checked("cluster.catch_up_rate"))]
     catch_up_rate: Option<String>,
-    /// How fast each shard reads its segments over and over to find rot, in bytes a second [default: 16MiB].
+    /// How fast each shard scrubs its segments to find corruption, in bytes per second [default: 16MiB].
     #[arg(long, value_name = "SIZE", value_parser = checked("storage.scrub_rate"))]
     scrub_rate: Option<String>,
-    /// How often each shard reads all of its segments; off leaves rot to be found by readers [default: 1d].
+    /// How often each shard scrubs all of its segments; with off, only readers find corruption [default: 1d].
     #[arg(long, value_name = "TIME|off", value_parser = checked("storage.scrub_every"))]
     scrub_every: Option<String>,
     #[command(flatten)]
@@ -153,12 +152,12 @@ pub(super) struct ServeArguments {
     /// Let the kernel choose the core of each shard.
     #[arg(long)]
     no_pin: bool,
-    /// The process that has started this one, and without which it is not to live on.
+    /// The parent process; this process exits when it does.
     #[arg(long, value_name = "PID", hide = true)]
     ends_with: Option<i32>,
 }
 
-/// The text of a flag, if the setting of that name may be that.
+/// Returns a parser that accepts a flag's text if it is a valid value of the setting `name`.
 pub(super) fn checked(name: &'static str) -> impl Fn(&str) -> Result<String, String> + Clone {
     let key = find(name).expect("flags are of settings");
     move |text: &str| (key.check)(text).map(|()| text.to_owned())
@@ -166,10 +165,10 @@ pub(super) fn checked(name: &'static str) -> impl Fn(&str) -> Result<String, Str
 
 /// Smallest `--log-size`: a first file and three more.
 const LOG_SIZE_MIN: u64 = 64 << 20;
-/// Smallest `--scrub-rate`: a GiB in less than five hours.
+/// Smallest `--scrub-rate`: one GiB in less than five hours.
 const SCRUB_RATE_MIN: u64 = 64 << 10;
 
-/// Runs a broker until it is told to stop.
+/// Runs a broker until a stop is requested.
 pub(super) fn run(arguments: &ServeArguments, format: Format) -> Result<(), Failure> {
     if let Some(parent) = arguments.ends_with {
         end_with(parent)?;
@@ -206,7 +205,7 @@ pub(super) fn run(arguments: &ServeArguments, format: Format) -> Result<(), Fail
     })
 }
 
-/// Who has to log in.
+/// Returns the authentication mode.
 fn demand(values: &Values) -> Result<Demand, Failure> {
     let demand = values.get("listen.auth", parse_demand)?;
     let has_others = ["node.peers", "node.join"].iter().any(|name| values.text(name).is_some());
@@ -220,13 +219,13 @@ fn demand(values: &Values) -> Result<Demand, Failure> {
     Ok(demand)
 }
 
-/// Lets this process be killed when its parent ends, however that ends.
+/// Arranges for this process to be killed when its parent exits for any reason.
 fn end_with(parent: i32) -> Result<(), Failure> {
     let failed = |reason: String| {
         Failure::failed("environment", format!("cannot be bound to process {parent}: {reason}"))
     };
     set_parent_process_death_signal(Some(Signal::KILL)).map_err(|error| failed(error.to_string()))?;
-    // It may have ended before that.
+    // The parent may have exited before the signal was set.
     if getppid().is_some_and(|found| found.as_raw_nonzero().get() == parent) {
         Ok(())
     } else {
@@ -234,10 +233,10 @@ fn end_with(parent: i32) -> Result<(), Failure> {
     }
 }
 
-/// Whether a broker can be started with these settings on this host.
+/// Checks that a broker can start with these settings on this host.
 ///
 /// # Errors
-/// What is wrong with them.
+/// Returns what is wrong with the settings.
 pub(super) fn check(values: &Values) -> Result<(), Failure> {
     let options = options(values, cores(), Format::Text)?;
     http(values)?;
@@ -255,11 +254,11 @@ fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// How a command ends whose broker did not start, or did not go on.
+/// Converts the error of a broker that failed to start or to keep running.
 pub(super) fn failure_of(error: &ServeError) -> Failure {
     let (exit, code, words) = (error.exit_code(), "serve_failed", error.to_string());
     match error.hint() {
-        // What would allow it stands in its own words.
+        // The error's own message already says how to enable io_uring.
         Some(hint) if error.is_without_uring() => Failure::passed_on(exit, code, &words).hint(hint),
         Some(hint) => Failure::with_exit(exit, code, words).hint(hint),
         None => Failure::passed_on(exit, code, &words),
@@ -267,7 +266,7 @@ pub(super) fn failure_of(error: &ServeError) -> Failure {
 }
 
 impl ServeArguments {
-    /// What was given, by name of the setting.
+    /// Returns the given flags by setting name.
     fn flags(&self) -> BTreeMap<&'static str, String> {
         let given = [
             ("node.id", &self.node_id),
@@ -308,7 +307,7 @@ impl ServeArguments {
     }
 }
 
-/// What a broker with these settings is started with on a host of so many cores.
+/// Builds the broker's options from the settings, for a host with `cores` cores.
 fn options(values: &Values, cores: usize, format: Format) -> Result<ServeOptions, Failure> {
     let asked = values.get("node.shards", |text| parse_auto(text, parse_shards))?;
     let shards = asked
@@ -332,7 +331,7 @@ fn options(values: &Values, cores: usize, format: Format) -> Result<ServeOptions
     check_sizes(values, memory, log_size, scrub_rate)?;
     let node = tls::node(values)?;
     listeners::check(values, node, shards, native, native_shards)?;
-    // Each node would bind its first shard to the first core, and all of them would take turns there.
+    // Several nodes on one host would all pin their first shard to the first core and compete for it.
     let has_cores = usize::from(shards) <= cores && !cluster::shares_host(values, node)?;
     let mut warnings = warnings(values, Guarded::of(values)?, native, shards, cores);
     warnings.extend(cluster::warnings(values, node)?);
@@ -364,7 +363,7 @@ fn options(values: &Values, cores: usize, format: Format) -> Result<ServeOptions
     })
 }
 
-/// Where HTTP is served. A port that nobody asked for may be another one, where it is taken.
+/// The HTTP address. If the port was not configured, another is used when it is taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Http {
     address: SocketAddr,
@@ -381,7 +380,7 @@ fn http_names(values: &Values) -> Vec<String> {
     names.filter(|name| !name.is_empty()).map(str::to_owned).collect()
 }
 
-/// The same broker where it is to serve Kafka clients. A port that nobody asked for may be another one, where it is taken.
+/// Adds the Kafka listeners to the setup. If a port was not configured, another is used when it is taken.
 fn kafka(setup: Setup, values: &Values) -> Result<Setup, Failure> {
     let (advertised_host, advertised_port) = values.get("listen.advertise", parse_advertised)?.unzip();
     let address = values.get("listen.kafka", parse_address_or_off)?;
@@ -396,7 +395,7 @@ fn kafka(setup: Setup, values: &Values) -> Result<Setup, Failure> {
     told.partitions = values.get("topics.partitions", parse_partitions)?;
     let setup = match tls::of(values)?.and(values.get("listen.kafka_tls", parse_address_or_off)?) {
         Some(with_tls) => {
-            // A port that clients are told is that of the plain listener, if there is one.
+            // The advertised port belongs to the plaintext listener, if there is one.
             let advertised_port = told.advertised_port.filter(|_| address.is_none());
             let advertised_host = match &told.advertised_host {
                 None => cluster::kafka_host(values, node, with_tls)?,
@@ -462,7 +461,7 @@ fn warnings(values: &Values, guarded: Guarded, native: SocketAddr, shards: u16, 
     wide.chain(crowded).collect()
 }
 
-/// Every shard has a port of its own.
+/// Checks that every shard's port is within range.
 fn check_ports(spoken: &str, base: u16, shards: u16) -> Result<(), Failure> {
     let last = u32::from(base) + u32::from(shards) - 1;
     if last > u32::from(u16::MAX) {

@@ -12,12 +12,12 @@ use super::failure::Failure;
 use super::login::LoginArguments;
 use super::time::parse_duration;
 
-/// The forms of results, errors and logs.
+/// The formats of results, errors and logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Format {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// For programs: one document, or one object a line.
+    /// JSON for programs: one document, or one object per line.
     Json,
 }
 
@@ -43,21 +43,21 @@ pub struct BrokerArguments {
 }
 
 impl BrokerArguments {
-    /// A broker that this command has started itself.
+    /// Returns the arguments for a broker that this command has started itself.
     pub fn own(broker: String) -> Self {
         Self { broker, timeout: None, tls: TlsArguments::default(), login: LoginArguments::default() }
     }
 
-    /// What protects the connections, and who logs in on them.
+    /// Returns the TLS and login settings for connections.
     ///
     /// # Errors
-    /// When a file cannot be read, or is not what it should be.
+    /// Returns an error if a file is unreadable or invalid.
     pub fn security(&self) -> Result<Security, Failure> {
         self.login.add_to(self.tls.security()?)
     }
 }
 
-/// Addresses, also as the URLs that `bench` takes from the same variable.
+/// Parses broker addresses. Also accepts the URLs that `bench` reads from the same variable.
 pub(crate) fn parse_brokers(text: &str) -> Result<String, String> {
     let addresses = text.split(',').map(|address| {
         let address = address.trim();
@@ -81,7 +81,7 @@ pub(crate) fn parse_timeout(text: &str) -> Result<Duration, String> {
     })
 }
 
-/// Whatever follows.
+/// Any remaining arguments.
 #[derive(Debug, Args)]
 #[command(disable_help_flag = true, disable_version_flag = true)]
 pub struct Ignored {

@@ -1,4 +1,4 @@
-//! Connections over TLS: the flags that every command has which talks to a broker, and what is said when there is none.
+//! The TLS flags of every command that connects to a broker, and the errors for failed TLS connections.
 
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -8,16 +8,16 @@ use ringmain_client::{ClientError, Security, Tls, TlsProblem};
 
 use super::failure::Failure;
 
-/// Whom to trust, and what to show.
+/// The trusted authorities and the client certificate.
 #[derive(Clone, Debug, Default, Args)]
 pub struct TlsArguments {
-    /// Connect over TLS, and trust the authorities in this PEM file; `system`: those that this host trusts.
+    /// Connect over TLS and trust the authorities in this PEM file; `system` uses those that this host trusts.
     #[arg(long, env = "RINGMAIN_CA", value_name = "FILE|system", value_hint = ValueHint::FilePath, help_heading = "Encryption")]
     ca: Option<Trusted>,
-    /// The certificate to show to a broker that demands one, as PEM.
+    /// The client certificate for a broker that requires one, as PEM.
     #[arg(long, env = "RINGMAIN_CERT", value_name = "FILE", requires = "ca", help_heading = "Encryption")]
     cert: Option<PathBuf>,
-    /// Its key [default: in the same file].
+    /// The certificate's key [default: in the same file].
     #[arg(
         long,
         env = "RINGMAIN_CERT_KEY",
@@ -28,10 +28,10 @@ pub struct TlsArguments {
     cert_key: Option<PathBuf>,
 }
 
-/// Who says that a broker is what it claims to be.
+/// The authorities that verify a broker's certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Trusted {
-    /// Connections are not encrypted: so is an empty variable read.
+    /// Connections are not encrypted. An empty variable means this too.
     Nobody,
     Host,
     File(String),
@@ -50,10 +50,10 @@ impl FromStr for Trusted {
 }
 
 impl TlsArguments {
-    /// What protects the connections.
+    /// Returns the TLS settings for connections.
     ///
     /// # Errors
-    /// When a file cannot be read, or is not what it should be.
+    /// Returns an error if a file is unreadable or invalid.
     pub(crate) fn security(&self) -> Result<Security, ClientError> {
         let tls = match &self.ca {
             None | Some(Trusted::Nobody) => return Ok(Security::default()),
@@ -65,7 +65,7 @@ impl TlsArguments {
         Ok(tls.with_certificate_files(certificate, key)?.into())
     }
 
-    /// The same as parameters of a URL that `bench` takes.
+    /// Returns these settings as parameters of a URL for `bench`.
     pub fn parameters(&self) -> Vec<(&'static str, String)> {
         let trusted = match &self.ca {
             None | Some(Trusted::Nobody) => return Vec::new(),
@@ -79,7 +79,7 @@ impl TlsArguments {
     }
 }
 
-/// There is no encrypted connection to `address`.
+/// Returns the failure for a TLS connection to `address` that could not be established.
 pub fn failure(address: &str, problem: &TlsProblem) -> Failure {
     let hint = match problem {
         TlsProblem::Untrusted => "give --ca the file of the authority that has issued it",

@@ -1,9 +1,9 @@
 //! Backslash escapes in delimiters and templates.
 
-/// Reads `\n`, `\t`, `\r`, `\\` and `\xNN`; everything else stands for itself.
+/// Decodes `\n`, `\t`, `\r`, `\\` and `\xNN`; all other characters are literal.
 ///
 /// # Errors
-/// Which escape is not known.
+/// Returns an error that names an unknown escape.
 pub(crate) fn unescape(text: &str) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text;
@@ -17,10 +17,10 @@ pub(crate) fn unescape(text: &str) -> Result<Vec<u8>, String> {
     Ok(bytes)
 }
 
-/// The byte of the escape that `text` begins with, and the escape's length.
+/// Returns the byte and the length of the escape at the start of `text`.
 ///
 /// # Errors
-/// Which escape is not known.
+/// Returns an error that names an unknown escape.
 pub(crate) fn read_escape(text: &str) -> Result<(u8, usize), String> {
     let known = r"known are \n \t \r \\ \xNN";
     match text.as_bytes() {

@@ -1,4 +1,4 @@
-//! How a command ends when it does not end well: what is said, in which form, and the exit code.
+//! Command failures: their messages, output formats and exit codes.
 
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
@@ -13,19 +13,19 @@ use crate::common::Format;
 
 /// Exit code of a command that failed.
 pub const EXIT_FAILED: u8 = 1;
-/// Exit code of a command that was not understood.
+/// Exit code of a usage error.
 pub const EXIT_USAGE: u8 = 2;
 
 /// Why a command ends early.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// Nobody reads its results any more: no reason to say anything, or to call it failed.
+    /// The reader of stdout is gone. This is neither reported nor treated as a failure.
     StdoutClosed,
-    /// It failed.
+    /// The command failed.
     Reported(Reported),
 }
 
-/// What a user is told.
+/// A failure as it is shown to the user.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Reported {
     exit: u8,
@@ -35,22 +35,22 @@ pub struct Reported {
 }
 
 impl Failure {
-    /// A command that was understood and failed; `code` is a stable name in snake_case.
+    /// Creates the failure of a valid command. `code` is a stable name in snake_case.
     pub fn failed(code: &str, message: impl Into<String>) -> Self {
         Self::with_exit(EXIT_FAILED, code, message)
     }
 
-    /// A command that was not understood.
+    /// Creates a usage error.
     pub fn usage(message: impl Into<String>) -> Self {
         Self::with_exit(EXIT_USAGE, "usage", message)
     }
 
-    /// A command that a later version understands.
+    /// Creates the error for a command that only a later version supports.
     pub fn not_in_this_version(what: &str) -> Self {
         Self::with_exit(EXIT_USAGE, "not_in_this_version", format!("{what} is not in this version"))
     }
 
-    /// A failure in the words of another part of the program or of the broker, which put the remedy behind a semicolon.
+    /// Creates a failure from a message of another component or of the broker, in which the remedy follows a semicolon.
     pub fn passed_on(exit: u8, code: &str, words: &str) -> Self {
         let (message, hint) = split_remedy(words);
         let failure = Self::with_exit(exit, code, message);
@@ -61,19 +61,19 @@ impl Failure {
         }
     }
 
-    /// A host name that nobody knows.
+    /// Creates the error for a host name that cannot be resolved.
     pub(crate) fn unresolvable(host: &str, reason: &str) -> Self {
         let reason = reason.strip_prefix(LOOKUP_FAILED).unwrap_or(reason);
         Self::failed("cannot_resolve", format!("cannot find the host {host:?}: {reason}"))
             .hint("check the name given as --broker")
     }
 
-    /// A failure that ends with another exit code than the usual.
+    /// Creates a failure with a specific exit code.
     pub fn with_exit(exit: u8, code: &str, message: impl Into<String>) -> Self {
         Self::Reported(Reported { exit, code: code.to_owned(), message: message.into(), hint: None })
     }
 
-    /// The same with what to do about it, behind what there is to do already.
+    /// Appends a remedy after any existing one.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         if let Self::Reported(Reported { hint: told, .. }) = &mut self {
@@ -86,7 +86,7 @@ impl Failure {
         self
     }
 
-    /// The same with words behind its message.
+    /// Appends text to the message.
     #[must_use]
     pub fn followed_by(mut self, words: &str) -> Self {
         if let Self::Reported(told) = &mut self {
@@ -95,7 +95,7 @@ impl Failure {
         self
     }
 
-    /// What it says, and what to do about it, for a command that goes on.
+    /// Returns the message and remedy as text, for a command that continues.
     pub fn words(&self) -> String {
         match self {
             Self::StdoutClosed => "nobody reads the output".to_owned(),
@@ -104,11 +104,11 @@ impl Failure {
         }
     }
 
-    /// Says it on stderr and gives the exit code.
+    /// Prints the failure to stderr and returns the exit code.
     pub fn report(&self, format: Format) -> ExitCode {
         let Self::Reported(told) = self else { return ExitCode::SUCCESS };
         let line = told.render(format);
-        // Without a stderr there is still the exit code.
+        // If stderr is closed, the exit code still reports the failure.
         let _ = io::stderr().lock().write_all(line.as_bytes());
         ExitCode::from(told.exit)
     }
@@ -139,33 +139,33 @@ impl Reported {
     }
 }
 
-/// Something on stderr that is no failure, in the form of one.
+/// Prints a note to stderr, in the format of a failure.
 pub fn note(format: Format, code: &str, message: &str) {
     let line = match format {
         Format::Json => {
             let note = Reported { exit: 0, code: code.to_owned(), message: message.to_owned(), hint: None };
             note.render(format)
         }
-        // Takes the place of a line that shows how far something is.
+        // Overwrite any progress line.
         Format::Text if io::stderr().is_terminal() => format!("\r\x1b[Knote: {message}\n"),
         Format::Text => format!("note: {message}\n"),
     };
-    // Without a stderr nobody is there to be told.
+    // If stderr is closed, the note is lost.
     let _ = io::stderr().lock().write_all(line.as_bytes());
 }
 
-/// What the standard library says before the resolver's reason.
+/// The standard library's prefix of resolver errors.
 const LOOKUP_FAILED: &str = "failed to lookup address information: ";
 
-/// What to do when a process may open no further file or socket.
+/// The remedy for a process that has run out of descriptors.
 const RAISE_DESCRIPTORS: &str = "raise the limit of open files: ulimit -n 65536";
 
-/// Whether the operating system's words, in which its number for it stands, say that too many files are open.
+/// Returns whether an error message contains the error number for too many open files.
 fn is_out_of_descriptors(words: &str) -> bool {
     words.contains("(os error 24)")
 }
 
-/// A message, and the remedy behind its first semicolon that is neither quoted nor in brackets.
+/// Splits a message from its remedy at the first semicolon outside quotes and parentheses.
 fn split_remedy(words: &str) -> (&str, Option<&str>) {
     let mut quote = None;
     let mut escaped = false;
@@ -190,7 +190,7 @@ fn split_remedy(words: &str) -> (&str, Option<&str>) {
     (words, None)
 }
 
-/// No broker answers at an address as one does. Only where nobody listens is there room for one.
+/// Returns the failure for an address at which no broker responds. Suggests starting one only if nothing listens there.
 fn no_broker(endpoint: &Endpoint, reason: &str) -> Failure {
     const OTHER_PORT: &str = "give --broker the address of --native, not that of --kafka, --http or --rpc";
     let is_other_protocol = ["answer is not of the native protocol", "broker broke the protocol"]
@@ -216,7 +216,7 @@ fn no_broker(endpoint: &Endpoint, reason: &str) -> Failure {
     Failure::failed("cannot_connect", message).hint(hint)
 }
 
-/// Writing results failed.
+/// Converts an error in writing the results.
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         if error.kind() == io::ErrorKind::BrokenPipe {
@@ -246,7 +246,7 @@ impl From<ClientError> for Failure {
                 Self::passed_on(EXIT_FAILED, "environment", &error.to_string())
             }
             ClientError::Refused { code: code @ ErrorCode::InvalidConfig, message } => {
-                // A setting stands on the command line.
+                // The setting came from the command line, so this is a usage error.
                 Self::passed_on(EXIT_USAGE, code.name(), message)
             }
             _ if error.is_not_permitted() => {

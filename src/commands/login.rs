@@ -1,4 +1,4 @@
-//! Who a command says it is: the flags that every command has which talks to a broker.
+//! The login flags of every command that connects to a broker.
 
 use clap::{Args, ValueHint};
 use ringmain_client::{Login, Security};
@@ -9,7 +9,7 @@ use super::password;
 /// A user and its password.
 #[derive(Clone, Debug, Default, Args)]
 pub struct LoginArguments {
-    /// The user to log in as, where the broker asks for that.
+    /// The user to log in as, if the broker requires it.
     #[arg(long, env = "RINGMAIN_USER", value_name = "NAME", help_heading = "Login")]
     pub(crate) user: Option<String>,
     /// The file whose first line is the user's password; - reads it from stdin.
@@ -18,27 +18,27 @@ pub struct LoginArguments {
 }
 
 impl LoginArguments {
-    /// The same as parameters of a URL that `bench` takes.
+    /// Returns these settings as parameters of a URL for `bench`.
     ///
     /// # Errors
-    /// When there is no password.
+    /// Returns an error if the user or the password file is missing.
     pub fn parameters(&self) -> Result<Vec<(&'static str, String)>, Failure> {
         let given = self.given()?;
         Ok(given.map_or_else(Vec::new, |(user, path)| vec![("user", user), ("password-file", path)]))
     }
 
-    /// Connections protected so, on which this user logs in.
+    /// Adds this user's login to `security`.
     ///
     /// # Errors
-    /// When there is no password.
+    /// Returns an error if the password is missing.
     pub(crate) fn add_to(&self, security: Security) -> Result<Security, Failure> {
         let Some((user, path)) = self.given()? else { return Ok(security) };
         Ok(security.with_login(Login::new(user, password::read(&path)?)))
     }
 
-    /// A user, and the file with its password.
+    /// Returns the user and the path of the password file.
     fn given(&self) -> Result<Option<(String, String)>, Failure> {
-        // An empty variable is none.
+        // An empty variable counts as unset.
         let given = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
         match (given(&self.user), given(&self.password_file)) {
             (None, None) => Ok(None),

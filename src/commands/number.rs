@@ -1,4 +1,4 @@
-//! Whole numbers on the command line, refused with what would have been taken.
+//! Parses integer arguments. Errors state the accepted range.
 
 use std::fmt::Display;
 use std::ops::RangeInclusive;
@@ -7,7 +7,7 @@ use std::str::FromStr;
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::cluster::NO_NODE;
 
-/// Reads numbers within `range`.
+/// Returns a parser for numbers within `range`.
 pub fn within<N>(range: RangeInclusive<N>) -> impl Fn(&str) -> Result<N, String> + Clone
 where
     N: Copy + Display + FromStr + PartialOrd,
@@ -18,13 +18,13 @@ where
     }
 }
 
-/// A whole number.
+/// Parses a non-negative integer.
 pub fn parse_number<T: TryFrom<u64>>(text: &str) -> Result<T, String> {
     let number = text.parse::<u64>().ok().and_then(|number| T::try_from(number).ok());
     number.ok_or_else(|| "expected a whole number that is not too large, as in 3".to_owned())
 }
 
-/// The number of a node.
+/// Parses a node id.
 pub fn parse_node(text: &str) -> Result<NodeId, String> {
     let node = NodeId(parse_number(text)?);
     check_node(node).map(|()| node)

@@ -1,4 +1,4 @@
-//! Results on stdout: documents, tables, and bytes as they appear in JSON.
+//! Writes results to stdout: documents, tables, and bytes as they appear in JSON.
 
 use std::fs::File;
 use std::io::{self, IsTerminal, Write};
@@ -10,13 +10,13 @@ use serde::Serialize;
 
 use super::failure::Failure;
 
-/// How soon a reader that has gone away is noticed while there is nothing to write.
+/// How often to check for a closed stdout while there is nothing to write.
 const STDOUT_LOOKED_AT_EVERY: Duration = Duration::from_millis(100);
 
-/// Standard output without the buffer of the standard library: each write is one system call.
+/// Returns stdout without the standard library's buffer, so that each write is one system call.
 ///
 /// # Errors
-/// When there is no standard output.
+/// Returns an error if there is no stdout.
 pub(crate) fn unbuffered_stdout() -> Result<File, Failure> {
     let duplicate = io::stdout().as_fd().try_clone_to_owned()?;
     Ok(File::from(duplicate))
@@ -25,7 +25,7 @@ pub(crate) fn unbuffered_stdout() -> Result<File, Failure> {
 /// Writes text that ends in a newline.
 ///
 /// # Errors
-/// When stdout takes no more.
+/// Returns an error if writing to stdout fails.
 pub fn write_text(text: &str) -> Result<(), Failure> {
     let mut stdout = io::stdout().lock();
     stdout.write_all(text.as_bytes())?;
@@ -36,37 +36,37 @@ pub fn write_text(text: &str) -> Result<(), Failure> {
 /// Writes one JSON document as a line.
 ///
 /// # Errors
-/// When stdout takes no more.
+/// Returns an error if writing to stdout fails.
 pub fn write_document(document: &impl Serialize) -> Result<(), Failure> {
     let mut line = serde_json::to_string(document).expect("documents have text for keys");
     line.push('\n');
     write_text(&line)
 }
 
-/// Columns as wide as their widest cell, two spaces apart; numbers are to be aligned by the caller's choice of `right`.
+/// A text table. Columns are as wide as their widest cell and two spaces apart; `right` marks those that are right-aligned.
 pub struct Table {
     right: Vec<bool>,
     rows: Vec<Vec<String>>,
 }
 
 impl Table {
-    /// A table with that head; a name that begins with `>` heads a column aligned to the right.
+    /// Creates a table with these headings. A heading that begins with `>` makes its column right-aligned.
     pub fn new(head: &[&str]) -> Self {
         let right = head.iter().map(|name| name.starts_with('>')).collect();
         let names = head.iter().map(|name| name.trim_start_matches('>').to_owned()).collect();
         Self { right, rows: vec![names] }
     }
 
-    /// Adds a line.
+    /// Adds a row.
     ///
     /// # Panics
-    /// When it has other columns than the head.
+    /// Panics if the number of cells differs from the number of headings.
     pub fn row(&mut self, cells: Vec<String>) {
         assert_eq!(cells.len(), self.right.len(), "a row has as many cells as the head");
         self.rows.push(cells);
     }
 
-    /// The lines, without spaces at their ends.
+    /// Returns the table's lines, without trailing spaces.
     pub fn render(&self) -> String {
         let widths: Vec<usize> = (0..self.right.len())
             .map(|column| self.rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0))
@@ -83,12 +83,12 @@ impl Table {
     }
 }
 
-/// How often a terminal is told how far something is.
+/// How often a progress line is updated.
 pub(crate) const PROGRESS_EVERY: Duration = Duration::from_millis(500);
-/// Columns of a bar.
+/// The width of a progress bar.
 const BAR_COLUMNS: u64 = 30;
 
-/// How much of something is done, as a bar; nothing where it is not known how much there is.
+/// Returns a progress bar, or an empty string if the total is unknown.
 pub(crate) fn bar(done: u64, total: Option<u64>) -> String {
     let Some(total) = total.filter(|&total| total > 0) else { return String::new() };
     let part = |of: u64| (u128::from(done.min(total)) * u128::from(of) / u128::from(total)) as usize;
@@ -96,22 +96,22 @@ pub(crate) fn bar(done: u64, total: Option<u64>) -> String {
     format!(" [{}{}] {} %", "=".repeat(full), " ".repeat(BAR_COLUMNS as usize - full), part(100))
 }
 
-/// One line on stderr that changes while something long goes on, and is gone at its end.
+/// A progress line on stderr, updated during a long operation and erased at its end.
 #[derive(Debug)]
 pub struct Progress {
     shown: bool,
 }
 
 impl Progress {
-    /// Shows something only where `wanted`, and where stderr is a terminal.
+    /// Creates a progress line that is shown only if `wanted` and stderr is a terminal.
     pub fn new(wanted: bool) -> Self {
         Self { shown: wanted && io::stderr().is_terminal() }
     }
 
-    /// Puts that line into the place of the one before.
+    /// Replaces the previous line.
     pub fn show(&self, line: &str) {
         if self.shown {
-            // Progress that cannot be shown is no reason to stop.
+            // A failure to show progress is no reason to stop.
             let _ = write!(io::stderr(), "\r\x1b[K{line}");
         }
     }
@@ -123,12 +123,12 @@ impl Drop for Progress {
     }
 }
 
-/// Ends when the last reader of stdout is gone, also while there is nothing to write. A file has none to lose.
+/// Completes when the last reader of stdout is gone, even while there is nothing to write. Never completes for a file.
 pub(crate) async fn stdout_closed() {
     loop {
         tokio::time::sleep(STDOUT_LOOKED_AT_EVERY).await;
         let stdout = io::stdout();
-        // An error of the descriptor is told whether it is asked for or not; nothing else is of interest.
+        // `poll` always reports errors, so no events need to be requested.
         let mut look = [PollFd::new(&stdout, PollFlags::empty())];
         let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
         if poll(&mut look, Some(&at_once)).is_ok() && look[0].revents().contains(PollFlags::ERR) {

@@ -1,4 +1,4 @@
-//! Passwords, which come from files: whoever lists processes or reads a shell's history sees what stands on the command line.
+//! Reads passwords from files, because command lines are visible in process lists and shell history.
 
 use std::fs;
 use std::io::{self, Read};
@@ -8,13 +8,13 @@ use ring::rand::{SecureRandom, SystemRandom};
 
 use super::failure::Failure;
 
-/// Longest file with a password: whoever names another one by mistake is told so.
+/// Maximum size of a password file, so that naming the wrong file is reported.
 const BYTES_MAX: u64 = 4_096;
 
-/// The first line of a file, or of stdin where that is `-`. A line may end as Windows has it.
+/// Returns the first line of a file, or of stdin for `-`. Windows line endings are accepted.
 ///
 /// # Errors
-/// When there is none, or the file cannot be read.
+/// Returns an error if the line is empty or the file cannot be read.
 pub(crate) fn read(path: &str) -> Result<String, Failure> {
     let (name, contents) = if path == "-" {
         ("stdin".to_owned(), first_line_of_stdin())
@@ -30,7 +30,7 @@ pub(crate) fn read(path: &str) -> Result<String, Failure> {
     }
 }
 
-/// No byte more than that: what follows may be for somebody else.
+/// Reads exactly one line from stdin, because the rest may be input for something else.
 fn first_line_of_stdin() -> io::Result<String> {
     let mut stdin = fs::File::from(io::stdin().as_fd().try_clone_to_owned()?);
     let (mut line, mut byte) = (Vec::new(), [0]);
@@ -52,10 +52,10 @@ fn limited(file: impl Read) -> io::Result<String> {
     Ok(text)
 }
 
-/// Bytes that nobody can guess.
+/// Returns cryptographically random bytes.
 ///
 /// # Errors
-/// When the kernel gives none.
+/// Returns an error if the kernel provides none.
 pub(crate) fn draw<const BYTES: usize>() -> Result<[u8; BYTES], Failure> {
     let mut bytes = [0; BYTES];
     match SystemRandom::new().fill(&mut bytes) {

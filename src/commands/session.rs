@@ -1,5 +1,5 @@
-//! A client for the length of one command, with a thread of its own that carries its connections: they live on while
-//! the command waits for a pipe.
+//! Provides a client for the duration of one command. A separate thread drives its connections, so they stay alive while the command blocks
+//! on a pipe.
 
 use std::convert::Infallible;
 use std::io::{self, stderr};
@@ -18,15 +18,15 @@ use tokio::sync::oneshot;
 use super::failure::{EXIT_FAILED, Failure, note};
 use crate::common::{BrokerArguments, Format};
 
-/// How long a command waits for an answer unless told otherwise.
+/// The default timeout of a command's requests.
 pub(crate) const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
-/// How long establishing a connection may take, at most.
+/// The maximum timeout for establishing a connection.
 const CONNECT_TIMEOUT_MAX: Duration = Duration::from_secs(5);
 
-/// Connects, and does `work` on this thread.
+/// Connects and runs `work` on this thread.
 ///
 /// # Errors
-/// When no broker can be reached, and those of `work`.
+/// Returns an error if no broker is reachable or `work` fails.
 pub fn with_client<T>(
     arguments: &BrokerArguments,
     work: impl AsyncFnOnce(Client) -> Result<T, Failure>,
@@ -34,10 +34,10 @@ pub fn with_client<T>(
     with_connected(connect(arguments), work)
 }
 
-/// The same for a command that connects in its own way.
+/// Runs `work` with the client from `connecting`, for a command that connects in its own way.
 ///
 /// # Errors
-/// Those of `connecting` and of `work`.
+/// Returns the errors of `connecting` and `work`.
 pub(crate) fn with_connected<T>(
     connecting: impl Future<Output = Result<Client, Failure>>,
     work: impl AsyncFnOnce(Client) -> Result<T, Failure>,
@@ -47,14 +47,14 @@ pub(crate) fn with_connected<T>(
         let client = connecting.await?;
         work(client).await
     });
-    // Apart from its type, or else what the runtime does is compiled for each command.
+    // Erase the type, or the runtime code would be compiled for each command.
     let work: Pin<&mut dyn Future<Output = Result<T, Failure>>> = work.as_mut();
     let outcome = carrier.handle.block_on(work);
     carrier.end();
     outcome
 }
 
-/// The thread that carries the connections.
+/// The thread that drives the connections.
 struct Carrier {
     handle: Handle,
     stop: oneshot::Sender<()>,
@@ -72,9 +72,9 @@ impl Carrier {
         let thread = std::thread::Builder::new()
             .name("ringmain-client".to_owned())
             .spawn(move || {
-                // Dropped when the work is done.
+                // The sender is dropped when the work is done.
                 let _ = runtime.block_on(stopped);
-                // A name server that does not answer must not keep the command from ending.
+                // An unresponsive name server must not keep the command from exiting.
                 runtime.shutdown_background();
             })
             .map_err(refused)?;
@@ -83,15 +83,15 @@ impl Carrier {
 
     fn end(self) {
         drop(self.stop);
-        // A panic of the carrier was printed when it happened.
+        // A panic of the thread was already printed when it happened.
         drop(self.thread.join());
     }
 }
 
-/// What a broker says that may be of a release in which nobody could ask it that; then there is none.
+/// Returns a response, or `None` if the broker's release does not support the request.
 ///
 /// # Errors
-/// Any other.
+/// Returns any other error.
 pub fn if_known<T>(answer: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
     match answer {
         Ok(answer) => Ok(Some(answer)),
@@ -100,12 +100,12 @@ pub fn if_known<T>(answer: Result<T, ClientError>) -> Result<Option<T>, ClientEr
     }
 }
 
-/// Whether this process may open what a runtime needs, which would panic instead of saying so.
+/// Checks that this process can open the descriptors that a runtime needs. The runtime itself would panic instead.
 ///
 /// # Errors
-/// When it may not.
+/// Returns an error if the descriptor limit is too low.
 pub fn check_descriptors() -> Result<(), Failure> {
-    /// Those of tokio and of the first connection, with room to spare.
+    /// The descriptors of tokio and the first connection, plus a margin.
     const NEEDED: usize = 12;
     let copies = (0..NEEDED).map(|_| stderr().as_fd().try_clone_to_owned());
     match copies.collect::<io::Result<Vec<OwnedFd>>>() {
@@ -113,7 +113,7 @@ pub fn check_descriptors() -> Result<(), Failure> {
             let words = format!("this process may not open enough files and sockets: {error}");
             Err(Failure::passed_on(EXIT_FAILED, "environment", &words))
         }
-        // Without a stderr nothing can be said about the rest.
+        // Without a stderr to duplicate, the check is inconclusive.
         _ => Ok(()),
     }
 }
@@ -135,13 +135,13 @@ pub async fn connect_to(brokers: &str, security: Security, timeout: Duration) ->
     Ok(connected.unwrap_or_else(|_| Err(ClientError::TimedOut { waited_for: waited_for() }))?)
 }
 
-/// Between two looks at whether the broker is there, while a command may wait for it.
+/// The interval between checks that the broker responds, while a command may be waiting for it.
 const LOOKED_AT_EVERY: Duration = Duration::from_secs(2);
-/// A broker that does not answer within this time is worth a word.
+/// A broker that does not respond within this time is reported.
 pub(crate) const ANSWERS_WITHIN: Duration = Duration::from_secs(3);
 
-/// Does `work`, which goes on whatever becomes of the broker, and meanwhile says when it no longer answers, and when it
-/// answers again: whoever waits should know what for.
+/// Runs `work`, which continues regardless of the broker, and meanwhile reports when the broker stops and resumes responding, so that the
+/// user knows the reason for a wait.
 pub(crate) async fn telling_of_silence<T>(
     client: &Client,
     format: Format,
@@ -154,9 +154,9 @@ pub(crate) async fn telling_of_silence<T>(
     }
 }
 
-/// Whether the broker answers within that time.
+/// Returns whether the broker responds within this time.
 pub(crate) async fn answers(client: &Client, within: Duration) -> bool {
-    // The smallest question there is; a refusal is an answer, too.
+    // Send the smallest possible request. A rejection counts as a response.
     let asked = tokio::time::timeout(within, client.metadata(Some(Vec::new()))).await;
     let lost = |error: &ClientError| {
         matches!(error, ClientError::TimedOut { .. } | ClientError::ConnectionLost { .. })
@@ -178,24 +178,24 @@ async fn tell_of_silence(client: &Client, format: Format) -> Infallible {
     }
 }
 
-/// How long a command that was interrupted has to end in order.
+/// The grace period of an interrupted command.
 const ENDED_WITHIN: Duration = Duration::from_secs(6);
-/// The exit code where it has not, as shells have it.
+/// The exit code after the grace period, by shell convention.
 const EXIT_INTERRUPTED: i32 = 130;
 
-/// Ctrl-C, SIGTERM and the end of the terminal, for commands that end in order.
+/// Ctrl-C, SIGTERM and terminal hangup, for commands that stop gracefully.
 pub struct Interrupts {
     interrupt: Signal,
     terminate: Signal,
-    /// `None` under nohup(1): the command shall outlive its terminal.
+    /// `None` under nohup(1), where the command should outlive its terminal.
     hang_up: Option<Signal>,
 }
 
 impl Interrupts {
-    /// Catches them from now on; must be called within a tokio runtime.
+    /// Installs the signal handlers. Must be called within a tokio runtime.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// Returns an error if a handler cannot be installed.
     pub fn listen() -> Result<Self, Failure> {
         let listen = |kind| {
             signal(kind)
@@ -206,11 +206,11 @@ impl Interrupts {
         Ok(Self { interrupt, terminate, hang_up })
     }
 
-    /// Catches them from before `start` on, which makes what has to be removed in the end. One is kept for [`next`](Self::next);
-    /// with a second one, or some time after the first, a start that still goes on ends with the process.
+    /// Installs the signal handlers before running `start`, which creates things that need cleanup. One signal is kept for
+    /// [`next`](Self::next). If `start` is still running at a second signal, or some time after the first, the process exits.
     ///
     /// # Errors
-    /// When the kernel refuses, and those of `start`.
+    /// Returns an error if a handler cannot be installed or `start` fails.
     pub fn listen_during<T>(start: impl FnOnce() -> Result<T, Failure>) -> Result<(Self, T), Failure> {
         check_descriptors()?;
         let refused =
@@ -240,19 +240,19 @@ impl Interrupts {
         let waiting = waiting.map_err(refused)?;
         let outcome = start();
         drop(started);
-        // A panic was printed when it happened.
+        // A panic was already printed when it happened.
         drop(waiting.join());
         Ok((kept, outcome?))
     }
 
-    /// Waits for two of them, or for one and some time.
+    /// Waits for two signals, or for one signal and the grace period.
     async fn insist(&mut self) {
         self.next().await;
-        // The end of that time says as much as another one.
+        // The end of the grace period counts as a second signal.
         let _ = tokio::time::timeout(ENDED_WITHIN, self.next()).await;
     }
 
-    /// Ends the process some time after the next one, whatever it does then: a write to a pipe that nobody reads never ends.
+    /// Exits the process one grace period after the next signal, whatever it is doing: a write to a pipe that is not read blocks forever.
     ///
     /// # Errors
     /// As [`listen`](Self::listen).
@@ -271,7 +271,7 @@ impl Interrupts {
         Ok(())
     }
 
-    /// Waits for the next one.
+    /// Waits for the next signal.
     pub async fn next(&mut self) {
         tokio::select! {
             _ = self.interrupt.recv() => {}

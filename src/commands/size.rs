@@ -1,9 +1,9 @@
 //! Sizes on the command line: `67108864`, `64KiB`, `256MiB`, `1GiB`.
 
-/// Bytes of a size.
+/// Parses a size into bytes.
 ///
 /// # Errors
-/// What it should look like.
+/// Returns an error that describes the expected format.
 pub fn parse_size(text: &str) -> Result<u64, String> {
     let units = [("KiB", 1_u64 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30), ("TiB", 1 << 40), ("", 1)];
     let (number, unit) = units

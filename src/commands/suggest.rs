@@ -1,6 +1,6 @@
 //! Suggestions for mistyped names.
 
-/// The one of `names` that somebody may have meant who wrote `name`.
+/// Returns the entry of `names` that is most similar to `name`, as a suggestion for a misspelling.
 pub fn nearest(name: &str, names: impl Iterator<Item = String>) -> Option<String> {
     /// Below this two names have hardly anything in common.
     const ALIKE_MIN: f64 = 0.8;

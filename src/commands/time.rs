@@ -1,21 +1,21 @@
-//! Points in time and lengths of time as people write them.
+//! Parses and formats human-readable times and durations.
 
 use std::time::Duration;
 
 use ringmain_wire::ids::TimestampMs;
 
-/// What a text that is no point in time is answered with.
+/// The expected formats, for the error about an invalid time.
 const WANTED: &str = "expected milliseconds since 1970, seconds followed by s, RFC 3339 such as 2026-01-31T12:00:00Z, or an \
                       age such as -1h";
-/// Who writes such a number of milliseconds, all of them before 1973, means seconds since 1973.
+/// Millisecond values in this range are all before 1973, so the user must have meant seconds.
 const MEANT_SECONDS: core::ops::Range<i64> = 100_000_000..100_000_000_000;
 const SECOND_MS: i64 = 1000;
 const DAY_MS: i64 = 86_400 * SECOND_MS;
 
-/// Reads milliseconds since 1970, or seconds with an `s`, RFC 3339, or an age (`-90s`, `-30m`, `-1h`, `-2d`, `-1w`) before `now`.
+/// Parses milliseconds since 1970, or seconds with an `s`, RFC 3339, or an age (`-90s`, `-30m`, `-1h`, `-2d`, `-1w`) before `now`.
 ///
 /// # Errors
-/// What would have been understood.
+/// Returns an error that describes the expected formats.
 pub(crate) fn parse_time(text: &str, now: TimestampMs) -> Result<TimestampMs, String> {
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let read = if let Some(age) = text.strip_prefix('-') {
@@ -37,10 +37,10 @@ pub(crate) fn parse_time(text: &str, now: TimestampMs) -> Result<TimestampMs, St
     read.map(TimestampMs).ok_or_else(|| format!("{text:?} is not a time: {WANTED}"))
 }
 
-/// Reads a length of time: a number with `ms`, `s` (also where no unit is given), `m`, `h`, `d` or `w`.
+/// Parses a duration: a number with `ms`, `s` (the default unit), `m`, `h`, `d` or `w`.
 ///
 /// # Errors
-/// What would have been understood.
+/// Returns an error that describes the expected format.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let wrong =
         || format!("{text:?} is not a length of time: expected a number with ms, s, m, h, d or w, as in 30s");
@@ -58,12 +58,12 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
         return Err(wrong());
     }
     let number: f64 = digits.parse().map_err(|_| wrong())?;
-    // A century is more than any wait and less than any overflow.
+    // A century is longer than any wait and too short to overflow.
     let length = Duration::try_from_secs_f64(number * seconds).map_err(|_| wrong())?;
     if length.as_secs() > 100 * 366 * 86_400 { Err(wrong()) } else { Ok(length) }
 }
 
-/// Milliseconds since 1970 of a date and time of RFC 3339 (section 5.6); a leap second counts as the next second.
+/// Parses an RFC 3339 date and time (section 5.6) into milliseconds since 1970. A leap second counts as the next second.
 fn parse_rfc3339(text: &str) -> Option<i64> {
     let bytes = text.as_bytes();
     let digits = |from: usize, count: usize| -> Option<i64> {
@@ -110,7 +110,7 @@ fn parse_rfc3339(text: &str) -> Option<i64> {
     Some(days_since_1970(year, month, day) * DAY_MS + (minutes * 60 + second) * SECOND_MS + millisecond)
 }
 
-/// `at` as RFC 3339 in UTC, to the second.
+/// Formats `at` as RFC 3339 in UTC, to the second.
 pub fn format_time(at: TimestampMs) -> String {
     let (days, seconds) = (at.get().div_euclid(DAY_MS), at.get().rem_euclid(DAY_MS) / SECOND_MS);
     let year = (1..=9999).rev().find(|year| days_since_1970(*year, 1, 1) <= days).unwrap_or(1);
@@ -133,7 +133,7 @@ fn days_of_month(year: i64, month: i64) -> i64 {
     }
 }
 
-/// Days from 1 January 1970 in the Gregorian calendar, with years that begin in March so that the leap day is the last.
+/// Returns the days since 1 January 1970 in the Gregorian calendar. Years are counted from March, so that the leap day comes last.
 fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
     let year = if month <= 2 { year - 1 } else { year };
     let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;

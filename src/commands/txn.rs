@@ -12,7 +12,7 @@ use crate::common::{BrokerArguments, Format};
 
 #[derive(Debug, Subcommand)]
 pub enum TxnVerb {
-    /// List the transactional ids, and how their last transactions stand.
+    /// List the transactional ids and the state of their last transactions.
     #[command(after_help = "\
 Examples:
   ringmain txn list
@@ -35,7 +35,7 @@ Nobody who reads committed records gets any of it. Its producer has to be starte
 
 #[derive(Debug, Args)]
 pub struct ListArguments {
-    /// Only those whose transactions have not ended everywhere.
+    /// Only ids whose transactions have not ended in all partitions.
     #[arg(long)]
     open: bool,
     #[command(flatten)]
@@ -50,7 +50,7 @@ pub struct IdArguments {
     broker: BrokerArguments,
 }
 
-/// Runs one of them.
+/// Runs a `txn` subcommand.
 pub fn run(verb: &TxnVerb, format: Format) -> Result<(), Failure> {
     match verb {
         TxnVerb::List(arguments) => list(arguments, format),
@@ -118,7 +118,7 @@ fn explain(error: ClientError) -> Failure {
     }
 }
 
-/// An id, which any client may have chosen, without what a terminal would obey.
+/// Escapes a client-chosen id that contains terminal control characters.
 fn printable(id: &str) -> String {
     if id.contains(char::is_control) || id.starts_with('>') { format!("{id:?}") } else { id.to_owned() }
 }

@@ -1,4 +1,4 @@
-//! Answers in JSON, and the names in a path.
+//! JSON responses and the extraction of path parameters.
 
 use axum::extract::rejection::PathRejection;
 use axum::extract::{FromRequestParts, Path};
@@ -10,18 +10,18 @@ use serde::de::DeserializeOwned;
 
 use super::problem::Problem;
 
-/// A document.
+/// Returns a JSON response with status 200.
 pub(super) fn json(document: &impl Serialize) -> Response {
     json_with(StatusCode::OK, document)
 }
 
-/// The same with another status.
+/// Returns a JSON response with the given status.
 pub(super) fn json_with(status: StatusCode, document: &impl Serialize) -> Response {
     let body = serde_json::to_vec(document).expect("documents have text for keys");
     (status, [("content-type", "application/json")], body).into_response()
 }
 
-/// What stands in the path in place of its names in braces.
+/// Extracts the path parameters.
 pub(super) struct At<T>(pub(super) T);
 
 impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for At<T> {

@@ -1,4 +1,4 @@
-//! Bodies of requests: read whole, within limits of size, time, and of what all of them hold together.
+//! Reads request bodies in full, within limits on size, time and total memory.
 
 use core::future::poll_fn;
 use core::pin::Pin;
@@ -17,21 +17,21 @@ use tokio::time::timeout;
 use super::coding::Coding;
 use super::problem::Problem;
 
-/// A body has to be there within this time.
+/// The timeout for receiving a body.
 const WITHIN: Duration = Duration::from_secs(30);
-/// What room is counted in.
+/// The unit of the memory budget.
 const UNIT_BYTES: usize = 1024;
-/// Largest body that says what to do, and carries no records.
+/// Maximum size of a command body, which carries no records.
 const COMMAND_BYTES_MAX: usize = 256 * 1024;
 
-/// Memory for bodies that carry records, over all requests.
+/// The memory budget for bodies that carry records, across all requests.
 #[derive(Debug)]
 pub(super) struct BodyRoom {
     units: Semaphore,
     units_max: usize,
 }
 
-/// A body, and its place in the room until it is dropped.
+/// A body and its part of the budget, which is released on drop.
 #[derive(Debug)]
 pub(super) struct Held<'a> {
     pub(super) bytes: Bytes,
@@ -39,7 +39,7 @@ pub(super) struct Held<'a> {
 }
 
 impl BodyRoom {
-    /// Room for so many bytes.
+    /// Creates a budget of `bytes`.
     pub(super) const fn of(bytes: usize) -> Self {
         let units_max = bytes / UNIT_BYTES;
         Self { units: Semaphore::const_new(units_max), units_max }
@@ -48,9 +48,9 @@ impl BodyRoom {
     /// Reads a body of at most `bytes_max`.
     ///
     /// # Errors
-    /// When it is larger, too slow or cut off, or when others hold all the room.
+    /// Returns an error if the body is too large, too slow or truncated, or if the budget is exhausted.
     pub(super) async fn read(&self, request: Request, bytes_max: usize) -> Result<Held<'_>, Problem> {
-        // Only what has arrived takes room: whoever says no length, or is slow, would keep it from others.
+        // Charge only the bytes received, so that a slow client or one without a content length cannot starve others.
         let mut place = self.hold(0)?;
         let bytes = read(request, bytes_max, |arrived| {
             let held = place.num_permits() * UNIT_BYTES;
@@ -61,10 +61,10 @@ impl BodyRoom {
         Ok(Held { bytes, place })
     }
 
-    /// Takes room for so many bytes more than a body has.
+    /// Reserves `bytes` in addition to what a body holds.
     ///
     /// # Errors
-    /// When others hold it, or when all the room were too little.
+    /// Returns an error if the budget is exhausted or could never hold this much.
     pub(super) fn hold_beside(&self, body: &Held<'_>, bytes: usize) -> Result<SemaphorePermit<'_>, Problem> {
         if bytes.div_ceil(UNIT_BYTES) > self.units_max - body.place.num_permits() {
             let detail = "the records have too many headers for one request: send fewer records at once";
@@ -83,19 +83,19 @@ impl BodyRoom {
     }
 }
 
-/// Reads a body that is JSON and says what to do.
+/// Reads a JSON command body.
 ///
 /// # Errors
-/// When it is something else.
+/// Returns an error if the body is not the expected JSON.
 pub(super) async fn command<T: DeserializeOwned>(request: Request) -> Result<T, Problem> {
     let bytes = read(request, COMMAND_BYTES_MAX, |_| Ok(())).await?;
     object(&bytes)
 }
 
-/// Reads an object. The fields of one may not come as a list, which serde would take, too.
+/// Parses a JSON object. Rejects the array form that serde would also accept.
 ///
 /// # Errors
-/// When it is something else, or its fields are others.
+/// Returns an error if the text is not an object with the expected fields.
 pub(super) fn object<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, Problem> {
     if text.trim_ascii_start().first() != Some(&b'{') {
         let detail = "the body is not as expected: JSON in braces, as in {\"value\": \"text\"}";
@@ -104,7 +104,7 @@ pub(super) fn object<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, Proble
     serde_json::from_slice(text).map_err(|error| not_understood(&error))
 }
 
-/// Says what is wrong with a body that should be JSON.
+/// Converts a JSON error to a problem response.
 pub(super) fn not_understood(error: &serde_json::Error) -> Problem {
     Problem::new(
         StatusCode::BAD_REQUEST,
@@ -113,7 +113,7 @@ pub(super) fn not_understood(error: &serde_json::Error) -> Problem {
     )
 }
 
-/// Reads a body, and unpacks it; `arrived` is told how much of it is there, and may refuse more.
+/// Reads and decompresses a body. `arrived` is called with the bytes received so far and may reject more.
 async fn read(
     request: Request,
     bytes_max: usize,

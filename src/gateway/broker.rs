@@ -1,4 +1,4 @@
-//! The broker, as the gateway sees it: through the native client, connected when somebody asks for the first time.
+//! The gateway's access to the broker through the native client, which connects on first use.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -7,35 +7,35 @@ use ringmain_access::vouching::GATEWAY_NAME;
 use ringmain_client::{Client, ClientConfig, ClientError, Security};
 use tokio::sync::OnceCell;
 
-/// How long a question to the broker may take.
+/// The timeout of a request to the broker.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-/// How long a group may be without a coordinator before whoever asks is told so: longer than an election takes.
+/// How long a group may lack a coordinator before the caller gets an error. Longer than an election.
 const COORDINATOR_WITHIN: Duration = Duration::from_secs(2);
 
-/// The way to the shards for one caller.
+/// One caller's client to the shards.
 #[derive(Debug)]
 pub(super) struct Broker {
     address: SocketAddr,
-    /// Says whom its connections speak for.
+    /// Identifies the caller that the connections impersonate.
     security: Security,
     client: OnceCell<Client>,
 }
 
 impl Broker {
-    /// The broker whose native clients connect there.
+    /// Creates a handle to the broker at this native address.
     pub(super) fn at(address: SocketAddr, security: Security) -> Self {
         Self { address, security, client: OnceCell::new() }
     }
 
-    /// The same broker, over other connections.
+    /// Returns a handle to this broker with separate connections.
     pub(super) fn another(&self) -> Self {
         Self::at(self.address, self.security.clone())
     }
 
-    /// The client that all requests of the caller share.
+    /// Returns the client that all of the caller's requests share.
     ///
     /// # Errors
-    /// When the broker cannot be reached, or does not serve the caller; the next call tries again.
+    /// Returns an error if the broker is unreachable or rejects the caller. The next call retries.
     pub(super) async fn client(&self) -> Result<&Client, ClientError> {
         let connect = async || {
             let config = ClientConfig {
@@ -45,7 +45,7 @@ impl Broker {
             };
             let client =
                 Client::connect_with(&self.address.to_string(), config, self.security.clone()).await?;
-            // What is asked here is about this node, and clients choose another one when it is cut off.
+            // Requests here concern this node, and clients choose another node when it is isolated.
             Ok(client.through_one_node().with_group_patience(COORDINATOR_WITHIN))
         };
         self.client.get_or_try_init(connect).await

@@ -1,4 +1,4 @@
-//! Callers: requests go to the broker as whoever has sent them. The gateway has no rights of its own for what they ask.
+//! Per-caller connections to the broker. Each request is forwarded with its sender's identity; the gateway adds no rights of its own.
 
 use core::convert::Infallible;
 use std::collections::BTreeMap;
@@ -20,47 +20,48 @@ use super::messages::{Producers, Ways};
 use super::problem::Problem;
 use super::traffic::now;
 
-/// Callers without a request whose connections are kept. There are as many others as there are requests.
+/// Maximum number of idle callers whose connections are kept. Active callers are bounded by the number of requests.
 const IDLE_MAX: usize = 64;
-/// For how long they are kept.
+/// How long an idle caller is kept.
 const IDLE_FOR: Duration = Duration::from_secs(60);
-/// How often that is looked at.
+/// How often idle callers are checked.
 const LOOKED_AT_EVERY: Duration = Duration::from_secs(10);
 
-/// Whom requests come from.
+/// The identity of a request's sender.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Who {
-    /// The user that he has proved to be.
+    /// The authenticated user.
     pub(super) user: Option<Arc<str>>,
-    /// Stands for the password that proved it; `None` with a certificate. The shards refuse the caller once the password has changed.
+    /// Identifies the password used; `None` with a certificate. The shards reject the caller once the password has changed.
     pub(super) password_stamp: Option<Vec<u8>>,
     pub(super) address: IpAddr,
 }
 
-/// Somebody with connections of his own to the broker, on which he can do what the broker lets him.
+/// A caller with its own connections to the broker, which authorizes its requests.
 #[derive(Debug)]
 pub(super) struct Caller {
     pub(super) user: Option<Arc<str>>,
     pub(super) party: Party,
     pub(super) broker: Broker,
-    /// The same for what the node knows by itself. Answers keep the order of questions, and what other nodes are asked for takes longer.
+    /// Separate connections for requests that the node serves locally. Responses arrive in request order, and requests that involve other
+    /// nodes take longer.
     pub(super) here: Broker,
     pub(super) producers: Producers,
     pub(super) ways: Ways,
     is_turned_away: watch::Sender<bool>,
 }
 
-/// How the shards are reached, and believe for whom.
+/// The address and credentials for connecting to the shards.
 #[derive(Debug)]
 pub(super) struct Door {
     pub(super) native: SocketAddr,
-    /// Where they take nothing without.
+    /// Set if the shards require TLS.
     pub(super) tls: Option<Tls>,
     pub(super) voucher: Voucher,
 }
 
 impl Door {
-    /// The node itself, which looks after its own health and journals, and never does what somebody else asks for.
+    /// Creates the caller for the node's own health checks and journals. It never executes a client's request.
     pub(super) fn open_for_node(&self) -> Caller {
         self.open(None, &Who { user: None, password_stamp: None, address: Ipv4Addr::LOCALHOST.into() })
     }
@@ -92,19 +93,19 @@ impl Door {
 }
 
 impl Caller {
-    /// Whether the broker has said that it does not serve him, or no longer.
+    /// Returns whether the broker has rejected this caller.
     pub(super) fn is_turned_away(&self) -> bool {
         *self.is_turned_away.borrow()
     }
 
-    /// Waits until it does.
+    /// Waits until the broker rejects this caller.
     pub(super) async fn turned_away(&self) {
-        // The other end is here.
+        // Cannot fail: `self` holds the sender.
         drop(self.is_turned_away.subscribe().wait_for(|is_turned_away| *is_turned_away).await);
     }
 }
 
-/// An address as one of IPv6.
+/// Returns an address as IPv6 octets.
 pub(super) fn octets(address: IpAddr) -> [u8; 16] {
     match address {
         IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
@@ -112,7 +113,7 @@ pub(super) fn octets(address: IpAddr) -> [u8; 16] {
     }
 }
 
-/// All that have sent something a while ago or now.
+/// All current and recent callers.
 #[derive(Debug)]
 pub(super) struct Callers {
     door: Door,
@@ -136,7 +137,7 @@ impl Callers {
         Self { door, known: Mutex::default() }
     }
 
-    /// Somebody who sends a request.
+    /// Returns the caller for an identity, creating it if needed.
     pub(super) fn find(&self, who: Who) -> Arc<Caller> {
         let mut known = self.lock();
         if let Some(found) = known.get_mut(&who).filter(|found| !found.caller.is_turned_away()) {
@@ -154,7 +155,7 @@ impl Callers {
         caller
     }
 
-    /// Closes connections of those who send nothing more, for ever.
+    /// Periodically closes the connections of idle callers. Never returns.
     pub(super) async fn close_idle(&self) -> Infallible {
         loop {
             sleep(LOOKED_AT_EVERY).await;
@@ -173,7 +174,7 @@ impl Callers {
     }
 }
 
-/// Who has sent the request.
+/// Extracts the caller of a request.
 #[derive(Clone, Debug)]
 pub(super) struct By(pub(super) Arc<Caller>);
 

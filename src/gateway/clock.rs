@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use ringmain_shard::time::Mono;
 use rustix::time::{ClockId, clock_gettime};
 
-/// Milliseconds since 1970, as records carry them.
+/// Returns the milliseconds since 1970, as in record timestamps.
 #[expect(
     clippy::disallowed_methods,
     reason = "keys of requests are kept for a stated time, also over a restart"
@@ -15,7 +15,7 @@ pub(super) fn now_ms() -> i64 {
     i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// The time on the shards' monotonic clock.
+/// Returns the time on the shards' monotonic clock.
 pub(super) fn monotonic() -> Mono {
     Mono(0)
         + Duration::try_from(clock_gettime(ClockId::Monotonic)).expect("the monotonic clock starts at boot")

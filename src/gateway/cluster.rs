@@ -1,4 +1,4 @@
-//! The node that answers: what it holds, has done and does now, and whether it is well.
+//! Routes that report the responding node's contents, counters, current rates and health.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -19,21 +19,21 @@ use super::live::{self, Watching};
 use super::problem::Problem;
 use super::{App, traffic};
 
-/// What rates are measured over at least.
+/// The minimum interval over which rates are measured.
 const MEASURED_OVER: Duration = Duration::from_secs(1);
-/// Above this many partitions nobody looks at each of them every second.
+/// Above this many partitions, they are not sampled every second.
 const PARTITIONS_MAX: usize = 10_000;
 
 answers! {
-    /// What the node does now.
+    /// The node's current rates.
     struct RatesDocument {
-        /// Null where there are too many partitions to look at.
+        /// Null if there are too many partitions to sample.
         records_per_second: Option<f64>,
-        /// Of batches, as they are stored.
+        /// Bytes of batches, as they are stored.
         bytes_per_second: f64,
         /// Produce requests.
         requests_per_second: f64,
-        /// Null where nobody produced.
+        /// Null if nothing was produced.
         produce_p50_us: Option<f64>,
         produce_p99_us: Option<f64>,
         /// Native connections.
@@ -41,7 +41,7 @@ answers! {
         topics: Vec<TopicRateDocument>,
     }
 
-    /// What happens in a topic.
+    /// The record count and rate of a topic.
     struct TopicRateDocument {
         name: String,
         records: i64,
@@ -49,14 +49,14 @@ answers! {
     }
 }
 
-/// What was counted at one time.
+/// A sample of the counters.
 #[derive(Debug)]
 struct Look {
     at: Instant,
     bytes: u64,
     connections: u64,
     latency: StageLatency,
-    /// Records that are stored, and offsets given, by topic; `None` where there are too many partitions.
+    /// The stored records and assigned offsets by topic, or `None` if there are too many partitions.
     topics: Option<BTreeMap<String, (i64, i64)>>,
 }
 
@@ -103,7 +103,7 @@ pub(super) async fn hot(
     .await
 }
 
-/// `GET /v1/cluster/rates`: looks twice, and tells the difference.
+/// `GET /v1/cluster/rates`: takes two samples and returns the difference.
 pub(super) async fn rates(
     State(app): State<Arc<App>>,
     by: By,
@@ -173,7 +173,7 @@ impl Look {
         let known = before.topics.as_ref().unwrap_or(&none);
         let topics = self.topics.iter().flatten().map(|(name, &(records, given))| {
             let earlier = known.get(name).map_or(0, |&(_, given)| given);
-            // A topic that was deleted and created again begins anew.
+            // A topic that was deleted and recreated starts from zero.
             let more = if given < earlier { given } else { given - earlier };
             TopicRateDocument { name: name.clone(), records, records_per_second: more as f64 / seconds }
         });
@@ -182,7 +182,7 @@ impl Look {
             records_per_second: self
                 .topics
                 .as_ref()
-                // The sum of nothing is -0.0, which people would read.
+                // An empty sum is -0.0, which users would see.
                 .map(|_| topics.iter().map(|topic| topic.records_per_second).sum::<f64>() + 0.0),
             bytes_per_second: self.bytes.saturating_sub(before.bytes) as f64 / seconds,
             requests_per_second: latency.count() as f64 / seconds,

@@ -1,4 +1,4 @@
-//! In which form a client sends a body, and takes an answer (RFC 9110, 8.4 and 12.5).
+//! Content encoding of request bodies and content negotiation for responses (RFC 9110, 8.4 and 12.5).
 
 use axum::http::header::{ACCEPT, CONTENT_ENCODING, IF_NONE_MATCH};
 use axum::http::{HeaderMap, HeaderName, StatusCode};
@@ -7,7 +7,7 @@ use ringmain_wire::batch::{BatchError, Codec};
 
 use super::problem::Problem;
 
-/// How a body is packed.
+/// The content encoding of a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Coding {
     Plain,
@@ -15,10 +15,10 @@ pub(super) enum Coding {
 }
 
 impl Coding {
-    /// As the headers of its request say.
+    /// Returns the encoding named in the request's headers.
     ///
     /// # Errors
-    /// When it is packed in another way.
+    /// Returns an error if the encoding is unsupported.
     pub(super) fn of(headers: &HeaderMap) -> Result<Self, Problem> {
         let codings: Vec<String> =
             listed(headers, &CONTENT_ENCODING).filter(|coding| coding != "identity").collect();
@@ -33,10 +33,10 @@ impl Coding {
         }
     }
 
-    /// The body itself, which has `bytes_max` at most.
+    /// Decodes a body to at most `bytes_max` bytes.
     ///
     /// # Errors
-    /// When it is larger, or not packed so.
+    /// Returns an error if the result is larger or the body is not in this encoding.
     pub(super) fn unpack(self, body: Bytes, bytes_max: usize) -> Result<Bytes, Problem> {
         if self == Self::Plain {
             return Ok(body);
@@ -53,8 +53,8 @@ impl Coding {
     }
 }
 
-/// Whether a client takes an answer of the type `wanted`, and not rather one of `other`. Only what it names counts: programs take anything
-/// else as well.
+/// Returns whether a client accepts the media type `wanted` at least as much as `other`. Only explicitly named types count, since programs
+/// accept everything else too.
 pub(super) fn prefers(headers: &HeaderMap, wanted: &str, other: &str) -> bool {
     let weight = |name: &str| {
         let weights = listed(headers, &ACCEPT).filter_map(|accepted| {
@@ -69,12 +69,12 @@ pub(super) fn prefers(headers: &HeaderMap, wanted: &str, other: &str) -> bool {
     wanted > 0.0 && wanted >= weight(other).unwrap_or(0.0)
 }
 
-/// Whether a client has what `tag` stands for. A proxy that packs answers makes their tags weak.
+/// Returns whether the client has cached the version `tag`. A compressing proxy makes tags weak.
 pub(super) fn has(headers: &HeaderMap, tag: &str) -> bool {
     listed(headers, &IF_NONE_MATCH).any(|known| known == "*" || known.trim_start_matches("w/") == tag)
 }
 
-/// The elements of a header that may have several, and may be sent several times; in lower case.
+/// Returns the elements of a list header, which may be repeated, in lower case.
 fn listed(headers: &HeaderMap, name: &HeaderName) -> impl Iterator<Item = String> {
     let values = headers.get_all(name).iter().map(|value| value.to_str().unwrap_or("?"));
     let elements = values.flat_map(|value| value.split(',')).map(|element| element.trim().to_lowercase());

@@ -22,7 +22,7 @@ pub(super) const SPARE: usize = 16;
 /// A request that has run for this long is slow.
 const SLOW_AFTER: Duration = Duration::from_secs(1);
 
-/// Whom connections and event streams are counted for.
+/// The owner against which connections and event streams are counted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Party {
     User(Arc<str>),
@@ -30,7 +30,7 @@ pub(super) enum Party {
 }
 
 impl Party {
-    /// The user, or the address for a client without one.
+    /// Returns the user, or the address for a client without one.
     pub(super) fn of(user: Option<&Arc<str>>, address: IpAddr) -> Self {
         user.map_or_else(|| Self::Address(network_of(address)), |user| Self::User(Arc::clone(user)))
     }
@@ -45,7 +45,7 @@ pub(super) struct Connections {
 
 #[derive(Debug, Default)]
 struct Table {
-    /// By a number that rises with each connection.
+    /// Keyed by an increasing connection number.
     entries: BTreeMap<u64, Entry>,
     opened: u64,
 }
@@ -71,12 +71,12 @@ enum Activity {
     Streaming,
 }
 
-/// What decides whether a running request may be interrupted.
+/// The facts that decide whether a running request may be interrupted.
 #[derive(Clone, Debug)]
 pub(super) struct Request {
-    /// Its method changes nothing.
+    /// Whether the request's method is read-only.
     pub(super) is_safe: bool,
-    /// Its whole body has been read.
+    /// Whether the whole body has been read.
     pub(super) is_whole: Arc<AtomicBool>,
 }
 
@@ -85,7 +85,7 @@ pub(super) struct Request {
 pub(super) struct Connection {
     connections: Arc<Connections>,
     number: u64,
-    /// The digest of the name and password that its last login has proved.
+    /// The digest of the name and password that the connection last authenticated with.
     pub(super) last_login: Mutex<Option<Vec<u8>>>,
 }
 
@@ -94,7 +94,7 @@ impl Connections {
         Arc::new(Self { admitted_max, table: Mutex::default() })
     }
 
-    /// Registers a new connection, in the place of another if the table is full. The receiver completes when it has to close in turn.
+    /// Registers a new connection, evicting another if the table is full. The receiver completes when this connection is evicted in turn.
     pub(super) fn open(
         self: &Arc<Self>,
         now: Instant,
@@ -128,8 +128,8 @@ impl Table {
         self.entries.remove(&number);
     }
 
-    /// Closes an admitted connection in favour of `party`: an idle one if possible, and one of the party that has most. False if all
-    /// of them have to stay.
+    /// Closes an admitted connection in favour of `party`: an idle one if possible, and one of the party that has most. Returns false if
+    /// none can be closed.
     fn evict_admitted(&mut self, now: Instant, party: &Party) -> bool {
         let counts = self.count_by_party(true);
         let own = counts.get(party).copied().unwrap_or_default();
@@ -137,7 +137,7 @@ impl Table {
             let has_more = counts[&entry.party] > own + 1;
             match &entry.activity {
                 Activity::Idle => true,
-                // Its client could not know whether the change was made.
+                // The client could not know whether the change was made.
                 Activity::Serving(request)
                     if !request.is_safe && request.is_whole.load(Ordering::Relaxed) =>
                 {
@@ -166,15 +166,15 @@ impl Table {
 }
 
 impl Connection {
-    /// The head of a request has arrived.
+    /// Records that the head of a request has arrived.
     pub(super) fn begin_request(&self, now: Instant, request: Request) {
         self.set(now, Activity::LoggingIn(request));
     }
 
-    /// The request has passed the login, and is served for `party`.
+    /// Admits the connection for `party`, after its request has passed authentication.
     ///
     /// # Errors
-    /// When the limit is reached and no other connection can be closed.
+    /// Returns an error if the limit is reached and no other connection can be closed.
     pub(super) fn admit(&self, now: Instant, party: Party) -> Result<(), Problem> {
         let full = || Problem::unavailable("all HTTP connections of this node are busy; try again");
         let mut table = self.connections.lock();
@@ -192,7 +192,7 @@ impl Connection {
         Ok(())
     }
 
-    /// The response is ready, or begins if it is a stream.
+    /// Records that the response is ready, or has begun if it is a stream.
     pub(super) fn end_request(&self, now: Instant, is_stream: bool) {
         self.set(now, if is_stream { Activity::Streaming } else { Activity::Idle });
     }

@@ -1,4 +1,4 @@
-//! Who has connected: with TLS or without, or somebody who belongs to another port.
+//! Classifies a new connection as TLS, plaintext HTTP, or a client at the wrong port.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -16,15 +16,15 @@ use super::server::{HEAD_WITHIN, Sender, closed};
 use super::socket::{self, Socket};
 use super::traffic;
 
-/// How long a client may take from its first byte until both have agreed on keys.
+/// The timeout of the TLS handshake, from the client's first byte.
 const AGREED_WITHIN: Duration = Duration::from_secs(10);
-/// How TLS begins, whatever its version.
+/// The first byte of a TLS connection in any version.
 const TLS_FIRST_BYTE: u8 = 0x16;
-/// What is said to whoever speaks without TLS where that is required.
+/// The response to a plaintext client if TLS is required.
 const ONLY_TLS: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\ncontent-length: 59\r\nconnection: close\r\n\r\n\
     this port takes TLS only: ask for https:// and not http://\n";
 
-/// What whoever connects is met with.
+/// Accepts new connections.
 pub(super) struct Entrance {
     began: Instant,
     wrong_ports: Mutex<WrongPorts>,
@@ -38,12 +38,12 @@ impl Entrance {
         Self { began: traffic::now(), wrong_ports, tls, user_rules: None }
     }
 
-    /// The same; who shows a certificate is the user that these rules make of its name.
+    /// Sets the rules that map a client certificate's name to a user.
     pub(super) fn with_user_rules(self, user_rules: Option<UserRules>) -> Self {
         Self { user_rules, ..self }
     }
 
-    /// The way to a client whose requests are to be answered, once it has begun to speak; and what is known of it.
+    /// Waits for a client's first bytes. If its requests are to be served, returns the link and what is known about the sender.
     pub(super) async fn admit(
         &self,
         stream: &Arc<TcpStream>,
@@ -56,7 +56,7 @@ impl Entrance {
             read = timeout(HEAD_WITHIN, stream.peek(&mut first)) => read.ok()?,
             () = closed(closing) => return None,
         };
-        // What went wrong shows again when it is read.
+        // A read error recurs on the next read.
         let first = &first[..read.unwrap_or(0)];
         if let Some(tls) = self.tls.as_ref().filter(|_| first.first() == Some(&TLS_FIRST_BYTE)) {
             return tokio::select! {
@@ -69,12 +69,12 @@ impl Entrance {
             let mut wrong_ports = self.wrong_ports.lock().unwrap_or_else(PoisonError::into_inner);
             wrong_ports.tell(traffic::now() - self.began, Speech::Http, spoken);
         }
-        // Others understand that they are refused. A Kafka client takes the word HTTP for a length, and makes room for a gigabyte.
+        // Other clients understand a rejection. A Kafka client reads the word HTTP as a length and allocates a gigabyte.
         if spoken == Some(Speech::Kafka) {
             return None;
         }
         if self.tls.as_ref().is_some_and(|tls| tls.is_required()) {
-            // Such a short answer is taken at once, or by nobody.
+            // A response this short is written immediately or not at all.
             let _ = stream.try_write(ONLY_TLS);
             socket::close(stream).await;
             return None;

@@ -1,4 +1,4 @@
-//! One request and its answer, where the client stops sending before the other is complete.
+//! Serves one request, including when the client stops sending before the request or response is complete.
 
 use core::pin::Pin;
 use core::task::{Context, Poll};
@@ -22,11 +22,11 @@ use super::link::Link;
 use super::problem::Problem;
 use super::traffic::now;
 
-/// A question is answered within this time after its client sends no more. Longer waits are for clients that are there: one that is gone
-/// looks the same.
+/// How long a read-only request may run after its client stops sending. Longer waits need a client that is present, and a half-closed
+/// client looks like one that is gone.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
 
-/// Answers a request. One that may change something is answered in any case: its client would send it again.
+/// Serves a request. A request that may change something always gets its response, because its client would otherwise resend it.
 pub(super) async fn answer(
     router: TowerToHyperService<Router>,
     request: Request<Incoming>,
@@ -49,7 +49,7 @@ pub(super) async fn answer(
     };
     let Ok(mut response) = answered;
     if !is_whole.load(Ordering::Relaxed) {
-        // What follows is no other request. The client may stop sending, and is not to use the connection again.
+        // The unread bytes are not another request. The client may stop sending and must not reuse the connection.
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
     let is_stream = response.body().size_hint().exact().is_none();
@@ -70,7 +70,7 @@ fn waits_in_vain() -> Problem {
 /// The body of a request.
 struct Question {
     body: Incoming,
-    /// All of it has been read.
+    /// Whether the whole body has been read.
     is_whole: Arc<AtomicBool>,
 }
 
@@ -98,7 +98,7 @@ impl HttpBody for Question {
     }
 }
 
-/// An answer without an end: it ends with its client.
+/// A streaming response, which ends when its client stops sending.
 struct Events {
     body: Body,
     is_over: Pin<Box<dyn Future<Output = ()> + Send>>,

@@ -1,7 +1,7 @@
-//! Who may ask: programs, and pages that this gateway itself has given out.
+//! Admits only requests from programs and from pages that this gateway has served.
 //!
-//! Whoever reaches the port may change things, so a page of another site, open in a browser on this host, must not reach it:
-//! neither by naming it (`Origin`) nor by a name of its own that leads here (`Host`, DNS rebinding).
+//! Anyone who reaches the port may change things, so a page of another site, open in a browser on this host, must not reach it: neither
+//! directly (`Origin`) nor through its own name that resolves here (`Host`, DNS rebinding).
 
 use std::fs::read_to_string;
 use std::net::IpAddr;
@@ -13,19 +13,19 @@ use super::coding::prefers;
 use super::live::EVENT_STREAM;
 use super::problem::Problem;
 
-/// The console sends this with each request. Browsers let no page of another site do so, unless it is allowed to, which nobody is here.
+/// The header that the console sends with each request. A cross-site page could send it only with permission, which is never granted.
 const OF_CONSOLE: &str = "ringmain-console";
-/// Nobody can register a name that ends so: the first three are for networks of one's own, the last one is that of services in Kubernetes.
+/// Suffixes that cannot be registered: three for private networks, and the one for Kubernetes services.
 const PRIVATE_ENDINGS: [&str; 4] = [".local", ".internal", ".home.arpa", ".svc"];
 
-/// Names under which the gateway is known.
+/// The gateway's known host names.
 #[derive(Debug)]
 pub(super) struct Names {
     names: Vec<String>,
 }
 
 impl Names {
-    /// Those of this host, and `further` ones.
+    /// Collects this host's names and the `further` ones.
     pub(super) fn of_this_host(further: Vec<String>) -> Self {
         let read = |path| read_to_string(path).unwrap_or_default();
         let this = read("/proc/sys/kernel/hostname").trim().to_owned();
@@ -38,11 +38,11 @@ impl Names {
         Self { names: names.filter(|name| !name.is_empty()).collect() }
     }
 
-    /// Whether a request with these headers may be looked at. Where it `is_encrypted`, its browser has seen a certificate for the name
-    /// in it, which nobody has for one of his own that leads here.
+    /// Checks whether a request with these headers may be processed. If it `is_encrypted`, the browser has verified a certificate for the
+    /// host name, which an attacker cannot arrange for a rebound name.
     ///
     /// # Errors
-    /// Why not.
+    /// Returns why the request is rejected.
     pub(super) fn check(
         &self,
         version: Version,
@@ -51,7 +51,7 @@ impl Names {
     ) -> Result<(), Problem> {
         let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
         let hosts = headers.get_all(HOST).iter().count();
-        // Programs of before HTTP/1.1 name none. Of two, a proxy may have looked at the other one.
+        // Clients before HTTP/1.1 send no `Host`. With two, a proxy may have checked the other one.
         if hosts > 1 || hosts == 0 && version >= Version::HTTP_11 {
             return Err(Problem::invalid(format!("a request has one Host header, not {hosts}")));
         }
@@ -63,7 +63,8 @@ impl Names {
         }
         if let Some(origin) = text(ORIGIN.as_str()) {
             let (scheme, authority) = origin.split_once("://").unzip();
-            // A page that came without TLS may be anybody's, whatever host it names. Without it here, a proxy may have it in front.
+            // A page loaded without TLS may be forged, whatever its host. If this connection has no TLS, a proxy in front may have
+            // terminated it.
             let is_as_safe = !is_encrypted || scheme == Some("https");
             let is_same = is_as_safe
                 && authority.is_some()
@@ -73,14 +74,15 @@ impl Names {
             }
         }
         let is_of_another_site = text("sec-fetch-site") == Some("cross-site");
-        // Somebody who follows a link is no script.
+        // Following a link is not a scripted request.
         if is_of_another_site && text("sec-fetch-mode") != Some("navigate") {
             return Err(Problem::forbidden("requests of pages from other sites are refused"));
         }
         Ok(())
     }
 
-    /// Addresses are no names that somebody else could lead here, nor are those that only this host's own network knows, as of containers.
+    /// Returns whether the host is safe from DNS rebinding: an IP address, a known name, or a name that only the local network resolves,
+    /// such as a container's.
     fn is_known(&self, authority: &str) -> bool {
         let host = match authority.rsplit_once(':') {
             Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => host,
@@ -97,8 +99,8 @@ impl Names {
     }
 }
 
-/// Whether a page of this gateway sends that. Browsers let it say so, except with event streams; where another page opens one, they name
-/// that, and [`Names::check`] has refused it.
+/// Returns whether a page of this gateway sent the request. Such pages set a header, except on event streams. If another page opens a
+/// stream, the browser names its origin and [`Names::check`] has rejected it.
 pub(super) fn is_of_console(method: &Method, headers: &HeaderMap) -> bool {
     let is_browser = headers.get(USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla/"));
     let is_same_origin = headers.get("sec-fetch-site").is_none_or(|site| site == "same-origin");
@@ -106,10 +108,10 @@ pub(super) fn is_of_console(method: &Method, headers: &HeaderMap) -> bool {
     headers.contains_key(OF_CONSOLE) || is_browser && is_same_origin && is_stream
 }
 
-/// Whether a request does what only the console has a use for.
+/// Checks that a console-only request comes from the console.
 ///
 /// # Errors
-/// When something else sends it.
+/// Returns an error for any other sender.
 pub(super) fn check_is_of_console(headers: &HeaderMap) -> Result<(), Problem> {
     if headers.contains_key(OF_CONSOLE) {
         return Ok(());
@@ -119,7 +121,7 @@ pub(super) fn check_is_of_console(headers: &HeaderMap) -> Result<(), Problem> {
     ))
 }
 
-/// What the host `this` is called with its domain, as its files say: beside its name in `hosts`, or by the domains in `resolver`.
+/// Returns the fully qualified names of the host `this`: its aliases in `hosts`, and its name in each domain of `resolver`.
 fn full_names(this: &str, hosts: &str, resolver: &str) -> Vec<String> {
     let lines = hosts.lines().map(|line| line.split('#').next().unwrap_or_default());
     let names = lines.map(|line| line.split_whitespace().skip(1).collect::<Vec<_>>());

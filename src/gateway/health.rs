@@ -1,4 +1,4 @@
-//! Whether the node lives, whether it serves, and whether a rollout may stop the next node.
+//! Liveness and readiness probes, including whether a rollout may stop the next node.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,18 +16,18 @@ use tokio::time::{sleep, timeout};
 use super::App;
 use super::problem::Problem;
 
-/// A node that takes longer for the smallest question is not ready. An election takes less.
+/// A node that takes longer for the smallest request is not ready. An election takes less.
 const READY_WITHIN: Duration = Duration::from_secs(2);
-/// Between two questions whether there is a controller again.
+/// The delay between checks for a new controller.
 const ASKED_AGAIN_AFTER: Duration = Duration::from_millis(100);
 
-/// `GET /healthz`: the process answers.
+/// `GET /healthz`: the process responds.
 pub(super) async fn alive() -> Response {
     ("application/json", r#"{"status":"alive"}"#).into_answer()
 }
 
-/// `GET /readyz`: the shards answer, too, have joined their cluster, and hear a majority of it. With `in_sync=true` all nodes also
-/// have to be up and all replicas in sync.
+/// `GET /readyz`: the shards respond, have joined their cluster, and are in contact with a majority of it. With `in_sync=true`, all nodes
+/// must also be up and all replicas in sync.
 pub(super) async fn ready(State(app): State<Arc<App>>, uri: Uri) -> Result<Response, Problem> {
     let wants_in_sync = wants_in_sync(&uri)?;
     let mut obstacle = None;
@@ -59,15 +59,15 @@ pub(super) async fn ready(State(app): State<Arc<App>>, uri: Uri) -> Result<Respo
     }
 }
 
-/// What keeps the node from serving. One that still waits for its peers to found a cluster gives readers the records that it has, which
-/// nobody else has; without any, or once it learns what others have, it has nothing to give before it has joined them.
+/// Returns what keeps the node from serving. A node that is waiting for its peers to found a cluster serves its records, which no other
+/// node has. If it has none, or has learned of other nodes' data, it cannot serve until it has joined.
 async fn find_obstacle(client: &Client) -> Result<Option<&'static str>, ClientError> {
-    // A node that hears too few others knows of no controller; one that is alone is its own.
+    // A node in contact with too few others knows no controller; a single node is its own.
     let cluster = client.describe_cluster().await?;
     let has_controller = cluster.controller != NO_NODE;
     if has_controller && cluster.problems.is_empty() {
-        // That it has not joined would be among them. The shards only have to answer: for their counters they look at each partition
-        // several times, and producers wait meanwhile.
+        // Not having joined would be listed as a problem. The shards only need to respond: collecting their counters would scan each
+        // partition several times while producers wait.
         client.stages().await?;
         return Ok(None);
     }
@@ -78,7 +78,7 @@ async fn find_obstacle(client: &Client) -> Result<Option<&'static str>, ClientEr
     if counts(&stats, "outside_cluster") && (has_controller || client.known_topics().await?.is_empty()) {
         return Ok(Some("has not joined the cluster of its peers yet"));
     }
-    // As at least the metadata of a cluster does that is not heard.
+    // If the cluster is unreachable, at least its metadata log has no leader.
     let is_cut_off = !has_controller && counts(&stats, "partitions_without_leader");
     Ok(is_cut_off.then_some("hears no majority of its cluster"))
 }
@@ -94,7 +94,7 @@ fn wants_in_sync(uri: &Uri) -> Result<bool, Problem> {
     }
 }
 
-/// Why no node may be stopped now.
+/// Returns why no node may be stopped now, if so.
 fn find_rollout_obstacle(stats: &StatsResponse) -> Option<String> {
     let counters = stats.shards.iter().flat_map(|shard| &shard.counters);
     let nodes: BTreeSet<_> = counters.filter_map(rollout_waits_for).collect();
@@ -112,7 +112,7 @@ fn counts(stats: &StatsResponse, name: &str) -> bool {
     counters.any(|counter| counter.name == name && counter.value > 0)
 }
 
-/// A body with its type.
+/// Converts a content type and a body to a response.
 trait IntoAnswer {
     fn into_answer(self) -> Response;
 }

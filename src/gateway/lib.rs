@@ -1,7 +1,7 @@
-//! HTTP: metrics, REST and console, on a thread beside the shards.
+//! The HTTP gateway: serves metrics, the REST API and the console on a thread of its own.
 //!
-//! It reaches them as any program does, through the native client over loopback, and asks for each caller in his name; there is no second
-//! way to the data. Must never import: anything of this crate that serves, boots or hosts.
+//! It reaches the shards like any other program, through the native client over loopback, and impersonates each caller; it has no other
+//! path to the data. Must never import: anything of this crate that serves, boots or hosts.
 
 mod answer;
 mod body;
@@ -67,35 +67,35 @@ use self::sizes::Sizes;
 use self::streams::Streams;
 use self::traffic::Traffic;
 
-/// Memory for records in bodies of requests, over all of them.
+/// Memory budget for records in request bodies, across all requests.
 const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Memory for answers and events that clients have not taken yet.
+/// Memory budget for responses and events that clients have not read yet.
 const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// What the gateway is started with.
+/// The options for starting the gateway.
 #[derive(Debug)]
 pub struct GatewayOptions {
     /// Where native clients connect.
     pub native: SocketAddr,
-    /// Where the node's data lies, for metrics of its disk.
+    /// The node's data directory, for disk metrics.
     pub data_dir: PathBuf,
-    /// Names besides this host's own under which browsers may ask for it.
+    /// Host names that browsers may use, besides those of this host.
     pub names: Vec<String>,
-    /// Requests a second that each address may send; any number without it.
+    /// Maximum requests per second from each address. Unlimited if `None`.
     pub rate: Option<NonZeroU32>,
-    /// Connections at once.
+    /// Maximum number of concurrent connections.
     pub connections_max: usize,
-    /// Where clients belong that speak something else.
+    /// The ports to point out to clients that speak another protocol.
     pub ports: ClientPorts,
-    /// Where clients may speak with TLS, and native ones, too.
+    /// The TLS configuration, if HTTP and native clients may use TLS.
     pub tls: Option<Arc<Tls>>,
-    /// Who clients are by their certificates; none where they are not asked for one.
+    /// Maps client certificates to users. `None` if clients are not asked for one.
     pub user_rules: Option<UserRules>,
-    /// What the shards believe it by for whom it asks.
+    /// Proves to the shards that the gateway may impersonate callers.
     pub voucher: Voucher,
 }
 
-/// The gateway's thread, as the node sees it.
+/// The node's handle to the gateway's thread.
 #[derive(Debug)]
 pub struct Gateway {
     closing: watch::Sender<bool>,
@@ -104,12 +104,13 @@ pub struct Gateway {
     thread: Option<JoinHandle<()>>,
 }
 
-/// What every request may need.
+/// The state shared by all requests.
 #[derive(Debug)]
 struct App {
-    /// For what the node itself needs.
+    /// The caller for the node's own requests.
     node: Caller,
-    /// The same for checking who comes in: answers keep the order of questions, and nobody is to wait at the door for other nodes.
+    /// A separate node caller for authentication. Responses arrive in request order, and a login must not wait behind requests that involve
+    /// other nodes.
     porter: Caller,
     callers: Callers,
     logins: Logins,
@@ -123,7 +124,7 @@ struct App {
     names: Names,
     rate: Option<Mutex<Rate>>,
     data_dir: PathBuf,
-    /// True from when the node stops: what waits for records waits no longer.
+    /// Becomes true when the node stops, which ends all waits for records.
     closing: watch::Receiver<bool>,
 }
 
@@ -156,10 +157,10 @@ impl App {
 }
 
 impl Gateway {
-    /// Starts to serve on `port`; the first request connects to the broker. Returns the address that it has in the end.
+    /// Starts serving on `port` and returns the bound address. The first request connects to the broker.
     ///
     /// # Errors
-    /// When the operating system refuses the port, a thread or descriptors.
+    /// Returns an error if the operating system refuses the port, a thread or descriptors.
     pub fn start(port: Port, options: GatewayOptions) -> io::Result<(Self, SocketAddr)> {
         let connections_max = options.connections_max;
         let entrance = Entrance::new(WrongPorts::new(options.ports), options.tls.clone())
@@ -171,9 +172,9 @@ impl Gateway {
         let (refused, is_refused) = std::sync::mpsc::channel();
         let app = Arc::new(App::new(options, is_closing.clone()));
         let serve = move || {
-            // Dropped last, also by a panic: the node hears of the end.
+            // Dropped last, even on a panic, so that the node learns of the exit.
             let _ended = sender;
-            // Made here, so that no failure drops it within the runtime of the node: that would be a panic.
+            // Build the runtime here, so that no failure drops it inside the node's runtime, which would panic.
             let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
                 Ok(runtime) => runtime,
                 Err(error) => return drop(refused.send(error)),
@@ -186,7 +187,7 @@ impl Gateway {
                     never = app.callers.close_idle() => match never {},
                 }
             });
-            // Answers of the broker that nobody waits for any more.
+            // Do not wait for broker responses that are no longer needed.
             runtime.shutdown_background();
         };
         let thread = Builder::new().name("http".to_owned()).spawn(serve)?;
@@ -196,7 +197,7 @@ impl Gateway {
         }
     }
 
-    /// Takes no more connections, and lets running requests come to their end.
+    /// Stops accepting connections and lets running requests finish.
     pub fn close(&self) {
         self.closing.send_replace(true);
     }
@@ -217,7 +218,7 @@ impl Drop for Gateway {
     }
 }
 
-/// The address under which this host reaches a port that listens on `address`.
+/// Returns the address at which this host can reach a listener bound to `address`.
 fn reachable(address: SocketAddr) -> SocketAddr {
     let host = match address.ip() {
         IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),

@@ -1,4 +1,4 @@
-//! A client's connection as whoever answers sees it: plain, or within TLS.
+//! A client's HTTP connection, plaintext or TLS.
 
 use core::future::poll_fn;
 use core::pin::Pin;
@@ -12,18 +12,18 @@ use tokio_rustls::server::TlsStream;
 
 use super::socket::{self, Socket};
 
-/// The connection, shared by whoever reads and writes it with whoever watches the client.
+/// A connection, shared between the code that reads and writes it and the code that watches for the client's EOF.
 #[derive(Clone, Debug)]
 pub(super) enum Link {
     Plain(Arc<TcpStream>),
     Encrypted(Arc<Mutex<Encrypted>>),
 }
 
-/// What TLS makes of a socket.
+/// A TLS stream over a socket.
 #[derive(Debug)]
 pub(super) struct Encrypted {
     stream: TlsStream<Socket>,
-    /// Whoever watches the client has to read, to see whether there is something: the first byte of that.
+    /// A byte that was read ahead, because detecting EOF requires a read.
     ahead: Option<u8>,
 }
 
@@ -32,7 +32,7 @@ impl Link {
         Self::Encrypted(Arc::new(Mutex::new(Encrypted { stream, ahead: None })))
     }
 
-    /// Waits until a client that waits for its answer sends nothing more. It may be gone, or only have no further request.
+    /// Waits until a client that awaits its response stops sending. It may be gone, or just have no further request.
     pub(super) async fn sends_no_more(&self) {
         match self {
             Self::Plain(stream) => socket::sends_no_more(stream).await,
@@ -46,18 +46,18 @@ fn lock(encrypted: &Mutex<Encrypted>) -> MutexGuard<'_, Encrypted> {
 }
 
 impl Encrypted {
-    /// Ready when the client sends nothing more. For ever pending once it does: that is its next request.
+    /// Returns ready at the client's EOF. Stays pending once the client sends data, which is its next request.
     fn poll_end(&mut self, context: &mut Context<'_>) -> Poll<()> {
         if self.ahead.is_some() {
             return Poll::Pending;
         }
         let mut byte = [0];
         let mut buffer = ReadBuf::new(&mut byte);
-        // What went wrong shows again when it is read.
+        // A read error recurs on the next read.
         let _ = ready!(Pin::new(&mut self.stream).poll_read(context, &mut buffer));
         let Some(&byte) = buffer.filled().first() else { return Poll::Ready(()) };
         self.ahead = Some(byte);
-        // Whoever reads requests may have looked before, and hears of no more.
+        // The request reader may have polled already and would get no other wakeup.
         context.waker().wake_by_ref();
         Poll::Pending
     }
@@ -72,7 +72,7 @@ impl Encrypted {
         }
         match Pin::new(&mut self.stream).poll_read(context, buffer) {
             _ if ahead.is_some() => Poll::Ready(Ok(())),
-            // Many clients leave without a word. Whether a request is whole, HTTP itself tells.
+            // Many clients close without a TLS close_notify. HTTP itself detects a truncated request.
             Poll::Ready(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
             read => read,
         }
@@ -93,7 +93,7 @@ impl AsyncRead for Link {
 }
 
 impl Link {
-    /// Does something with whatever takes bytes.
+    /// Calls `act` with the underlying writer.
     fn write<T>(&self, act: impl FnOnce(Pin<&mut (dyn AsyncWrite + Unpin)>) -> T) -> T {
         match self {
             Self::Plain(stream) => act(Pin::new(&mut Socket(Arc::clone(stream)))),

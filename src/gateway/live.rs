@@ -1,4 +1,4 @@
-//! Server-Sent Events: documents given again whenever they change, and records as they come.
+//! Server-Sent Events: streams documents whenever they change, and records as they arrive.
 
 use core::convert::Infallible;
 use core::pin::Pin;
@@ -27,16 +27,16 @@ use super::server::closed;
 use super::streams::StreamPermit;
 
 pub(super) const EVENT_STREAM: &str = "text/event-stream";
-/// How often a document is looked at.
+/// How often a document is checked for changes.
 const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
-/// A comment after so long without an event keeps what is between from closing the connection.
+/// After this long without an event, a comment is sent so that proxies keep the connection open.
 pub(super) const SILENT_AT_MOST: Duration = Duration::from_secs(15);
-/// When a client is to come back that cannot be served now.
+/// The reconnect delay for a client that cannot be served now.
 const COME_AGAIN_AFTER: Duration = Duration::from_secs(3);
-/// Events that wait for a slow reader; a large one waits until no other does.
+/// Maximum number of events queued for a slow reader. A large event waits until the queue is empty.
 const EVENTS_MAX: usize = 16;
 
-/// Whether the client asks for events.
+/// Whether the client requests an event stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Watching(pub(super) bool);
 
@@ -48,7 +48,7 @@ impl<S: Sync> FromRequestParts<S> for Watching {
     }
 }
 
-/// Gives a document; to who watches, also each later one that differs from the one before.
+/// Responds with a document. A client that requests a stream also gets each changed version.
 pub(super) async fn answer<D, F>(
     app: Arc<App>,
     By(caller): By,
@@ -70,10 +70,10 @@ where
     follow(&app, caller, text_of(&first), Box::new(look))
 }
 
-/// The text of a document that is being looked at.
+/// A future that fetches a document's text.
 type Looking = Pin<Box<dyn Future<Output = Result<String, Problem>> + Send>>;
 
-/// Gives a document and each later one that differs. Apart from their types, so that it is compiled once for all routes.
+/// Streams a document and each changed version. Not generic, so that it is compiled once for all routes.
 fn follow(
     app: &App,
     caller: Arc<Caller>,
@@ -104,7 +104,7 @@ fn follow(
                 }
                 Err(problem) => {
                     is_there = events.fail(&problem).await && problem.is_passing();
-                    // Who was told of it is told, too, when it is over.
+                    // Resend the document after the failure, so that the client sees the recovery.
                     shown = None;
                 }
             }
@@ -117,7 +117,7 @@ fn text_of(document: &impl Serialize) -> String {
     serde_json::to_string(document).expect("documents have text for keys")
 }
 
-/// Tells documents apart: hundreds of streams would each keep a large one.
+/// Hashes a document, so that hundreds of streams do not each keep a large text.
 fn digest(text: &str) -> u64 {
     let mut hasher = DefaultHasher::new();
     text.hash(&mut hasher);
@@ -130,16 +130,16 @@ pub(super) struct Events {
     sender: mpsc::Sender<Bytes>,
     room: AnswerRoom,
     closing: watch::Receiver<bool>,
-    /// Whose they are: nothing follows when he is served no longer.
+    /// The stream's caller. The stream ends when the broker rejects it.
     caller: Arc<Caller>,
     _place: StreamPermit,
 }
 
 impl Events {
-    /// Begins a stream, and the answer that carries it.
+    /// Opens a stream and returns it with the response that carries it.
     ///
     /// # Errors
-    /// When there are too many already: they must leave connections to others.
+    /// Returns an error if there are too many streams, which must leave connections for other requests.
     pub(super) fn open(app: &App, caller: Arc<Caller>) -> Result<(Self, Response), Problem> {
         let place = app.streams.acquire(&caller.party)?;
         let (sender, receiver) = mpsc::channel(EVENTS_MAX);
@@ -150,21 +150,21 @@ impl Events {
         Ok((Self { sender, room, closing, caller, _place: place }, response))
     }
 
-    /// Sends one line of data; `id` is what the client names when it comes back. False when nobody listens any more.
+    /// Sends one line of data. The client presents `id` when it reconnects. Returns false if the client is gone.
     pub(super) async fn send(&mut self, id: Option<&str>, data: String) -> bool {
         let id = id.map_or(String::new(), |id| format!("id: {id}\n"));
         let event = format!("{id}data: {data}\n\n");
-        // The client may take its time.
+        // Free the data first, because the client may be slow.
         drop(data);
         self.put(event).await
     }
 
-    /// Sends what went wrong.
+    /// Sends an error event.
     pub(super) async fn fail(&mut self, problem: &Problem) -> bool {
         self.put(event_of(problem)).await
     }
 
-    /// Sends a comment, and where the client is: it names that when it comes back, also if no event came before.
+    /// Sends a comment with the client's position, which it presents when it reconnects, even if it has received no event.
     pub(super) async fn stand_at(&mut self, id: &str) -> bool {
         self.put(format!(":\nid: {id}\n\n")).await
     }
@@ -174,7 +174,7 @@ impl Events {
         self.put(":\n\n".to_owned()).await
     }
 
-    /// Waits until the client has taken all that was sent. False when nobody listens any more, or the node stops.
+    /// Waits until the client has read everything sent. Returns false if the client is gone or the node stops.
     pub(super) async fn taken(&mut self) -> bool {
         tokio::select! {
             room = self.sender.reserve_many(EVENTS_MAX) => room.is_ok(),
@@ -183,12 +183,12 @@ impl Events {
         }
     }
 
-    /// Waits for so long at most; true when nobody listens any more, or the node stops.
+    /// Waits at most `time`. Returns true if the client is gone or the node stops.
     pub(super) async fn ended_within(&mut self, time: Duration) -> bool {
         timeout(time, self.ended()).await.is_ok()
     }
 
-    /// Waits until nobody listens any more, or who does is served no longer, or the node stops.
+    /// Waits until the client is gone or rejected, or the node stops.
     pub(super) async fn ended(&mut self) {
         tokio::select! {
             () = self.sender.closed() => {}
@@ -201,7 +201,7 @@ impl Events {
         let places = if event.len() > SMALL_BYTES_MAX { EVENTS_MAX } else { 1 };
         let (event, goes_on) = match self.room.hold(event.into()) {
             Ok(event) => (event, true),
-            // The stream ends. A client that comes back goes on where it was.
+            // End the stream. A client that reconnects resumes at its position.
             Err(problem) => (event_of(&problem).into(), false),
         };
         tokio::select! {
@@ -216,8 +216,8 @@ impl Events {
     }
 }
 
-/// Answers who was here before, and comes back while something is wrong that may pass. Browsers come back by themselves as long as they are
-/// answered with a stream, and never again after another status.
+/// Responds to a client that reconnects during a transient error. Browsers reconnect automatically only as long as they get a stream, and
+/// never after another status.
 pub(super) fn come_again(problem: &Problem) -> Response {
     let events = format!("retry: {}\n{}", COME_AGAIN_AFTER.as_millis(), event_of(problem));
     ([("content-type", EVENT_STREAM), ("cache-control", "no-store")], events).into_response()
@@ -227,7 +227,7 @@ fn event_of(problem: &Problem) -> String {
     format!("event: problem\ndata: {}\n\n", problem.text())
 }
 
-/// What a body is made of as it comes.
+/// A stream of body chunks.
 struct Chunks(mpsc::Receiver<Bytes>);
 
 impl Stream for Chunks {

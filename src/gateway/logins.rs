@@ -1,4 +1,4 @@
-//! Who asks: before a request goes any further, it is known whom it comes from.
+//! Authenticates each request before it is processed.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -21,15 +21,15 @@ use super::problem::Problem;
 use super::server::Sender;
 use super::traffic::{is_probe, now};
 
-/// How requests say whom they come from.
+/// The gateway's authentication state.
 #[derive(Debug)]
 pub(super) struct Logins {
-    /// Has the login mode, which follows the cluster.
+    /// Holds the authentication mode, which follows the cluster's.
     voucher: Voucher,
-    /// Encrypted clients are to show a certificate that names a user, or to log in.
+    /// Whether TLS clients must present a certificate that names a user, or log in.
     asks_certificates: bool,
     passwords: Passwords,
-    /// Of people at the console.
+    /// The sessions of console users.
     pub(super) sessions: Sessions,
 }
 
@@ -39,15 +39,15 @@ impl Logins {
         Self { asks_certificates, sessions, passwords: Passwords::new(voucher.clone()), voucher }
     }
 
-    /// Whether anybody can log in.
+    /// Returns whether authentication is enabled.
     pub(super) fn are_possible(&self) -> bool {
         self.voucher.demand() != Demand::Off
     }
 
-    /// Whether that is the user's password, which the broker is asked in the name of the node itself.
+    /// Checks a user's password with a request to the broker in the node's own name.
     ///
     /// # Errors
-    /// When it is not, or cannot be checked now.
+    /// Returns an error if the password is wrong or cannot be checked now.
     pub(super) async fn check(
         &self,
         node: &Caller,
@@ -58,7 +58,7 @@ impl Logins {
     }
 }
 
-/// Lets a request go on to be answered, as whoever has sent it.
+/// Authenticates a request and passes it on with its sender's identity.
 pub(super) async fn answer(app: &App, request: Request, next: Next) -> Response {
     let is_of_console = is_of_console(request.method(), request.headers());
     let mut response = if is_probe(&request) || is_for_anybody(&request) {
@@ -67,7 +67,7 @@ pub(super) async fn answer(app: &App, request: Request, next: Next) -> Response 
         answer_caller(app, request, next).await
     };
     if is_of_console && response.status() == StatusCode::UNAUTHORIZED {
-        // It has a page for that, and the browser would ask as well.
+        // The console has its own login page, and the browser would prompt as well.
         response.headers_mut().remove(WWW_AUTHENTICATE);
     }
     response
@@ -88,7 +88,7 @@ async fn answer_caller(app: &App, mut request: Request, next: Next) -> Response 
         response = next.run(request) => Some(response),
         () = caller.turned_away() => None,
     };
-    // What he had asked for before he was turned away may have come to something.
+    // The request may have succeeded before the caller was rejected.
     if let Some(response) =
         answered.filter(|response| response.status().is_success() || !caller.is_turned_away())
     {
@@ -97,15 +97,15 @@ async fn answer_caller(app: &App, mut request: Request, next: Next) -> Response 
     refusal("this user was deleted, or its password has changed").into_response()
 }
 
-/// Whom a request comes from.
+/// Returns the identity of a request's sender.
 ///
 /// # Errors
-/// When it does not say so and has to, or cannot prove it.
+/// Returns an error if required credentials are missing or wrong.
 async fn identify(app: &App, sender: &Sender, method: &Method, headers: &HeaderMap) -> Result<Who, Problem> {
     let address = sender.address.to_canonical();
     let nobody = Who { user: None, password_stamp: None, address };
     if !app.logins.are_possible() {
-        // Nobody is told apart, so all share their connections.
+        // Without authentication, all callers share the same connections.
         return Ok(Who { address: IpAddr::V4(Ipv4Addr::UNSPECIFIED), ..nobody });
     }
     if is_of_console(method, headers)
@@ -128,10 +128,10 @@ async fn identify(app: &App, sender: &Sender, method: &Method, headers: &HeaderM
     Ok(nobody)
 }
 
-/// Who has logged in at the console, if somebody has.
+/// Returns the user of the request's console session, if any.
 ///
 /// # Errors
-/// When he is no longer who he was, or that cannot be said now.
+/// Returns an error if the session's credentials are no longer valid or cannot be checked now.
 async fn find_session(
     app: &App,
     address: IpAddr,

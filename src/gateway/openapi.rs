@@ -1,4 +1,4 @@
-//! `GET /openapi.json`: made of the table that requests are routed by.
+//! Serves `GET /openapi.json`, generated from the routing table.
 
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -9,12 +9,12 @@ use super::live::EVENT_STREAM;
 use super::problem;
 use super::routes::{JSON, ROUTES, Route};
 
-/// What any request may be answered with.
+/// The statuses that any request may get.
 const ALWAYS: &[u16] = &[401, 403, 429, 500, 503];
-/// And one with a body, which may be malformed, come too slowly, or be too large.
+/// Further statuses for a request with a body, which may be malformed, too slow or too large.
 const WITH_BODY: &[u16] = &[400, 408, 413, 415];
 
-/// Gives the document.
+/// Responds with the OpenAPI document.
 pub(super) async fn document() -> Response {
     answer(&describe())
 }
@@ -34,7 +34,7 @@ fn describe() -> Value {
                             `Accept: text/event-stream`.",
         },
         "paths": paths,
-        // Whether somebody has to log in depends on how the broker was started.
+        // Whether authentication is required depends on the broker's settings.
         "security": [{ "basic": [] }, {}],
         "components": {
             "schemas": { "Problem": problem::schema() },

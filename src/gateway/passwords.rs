@@ -1,4 +1,4 @@
-//! Names and passwords in headers, and which of them were right before: to check one takes milliseconds.
+//! Parses Basic credentials and caches the verified ones, because checking a password takes milliseconds.
 
 use core::fmt;
 use std::collections::BTreeMap;
@@ -23,14 +23,14 @@ use super::problem::Problem;
 use super::server::Sender;
 use super::traffic::now;
 
-/// For how long nobody asks whether a password still is the right one, unless some password changes.
+/// How long a verified password is trusted without another check, unless any password changes.
 const RIGHT_FOR: Duration = Duration::from_secs(1);
-/// Right ones that are remembered.
+/// Maximum number of cached passwords.
 const REMEMBERED_MAX: usize = 1_000;
-/// Longer names and passwords are wrong.
+/// Longer names and passwords are rejected.
 const BYTES_MAX: usize = 8 * 1024;
 
-/// What a client says who it is (RFC 7617).
+/// A client's Basic credentials (RFC 7617).
 #[derive(Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Basic {
@@ -39,10 +39,10 @@ pub(super) struct Basic {
 }
 
 impl Basic {
-    /// What the headers of a request say, if they say it.
+    /// Returns the credentials in a request's headers, if any.
     ///
     /// # Errors
-    /// When they say it in another way, or twice.
+    /// Returns an error if the header is malformed or repeated.
     pub(super) fn of(headers: &HeaderMap) -> Result<Option<Self>, Problem> {
         let mut values = headers.get_all(AUTHORIZATION).iter();
         let Some(value) = values.next() else { return Ok(None) };
@@ -62,35 +62,35 @@ impl Basic {
 }
 
 impl fmt::Debug for Basic {
-    /// Without the password.
+    /// Omits the password.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.debug_struct("Basic").field("user", &self.user).finish_non_exhaustive()
     }
 }
 
-/// Who is not let in is told so.
+/// Returns the response to a failed authentication.
 pub(super) fn refusal(detail: impl Into<String>) -> Problem {
     Problem::new(StatusCode::UNAUTHORIZED, "login_required", detail)
 }
 
-/// Passwords that were right, by what stands for them and their users.
+/// The cache of verified passwords, keyed by a digest of user and password.
 #[derive(Debug)]
 pub(super) struct Passwords {
     voucher: Voucher,
     right: Mutex<BTreeMap<Vec<u8>, Slot>>,
 }
 
-/// Whoever comes with the same password while it is checked waits for that.
+/// A cache entry. Concurrent requests with the same password wait for one check.
 pub(super) type Slot = Arc<tokio::sync::Mutex<Option<Right>>>;
 
-/// A password that was right.
+/// A verified password.
 #[derive(Clone, Debug)]
 pub(super) struct Right {
-    /// Until then nobody asks.
+    /// The password is not checked again before this time.
     until: Instant,
-    /// [`Voucher::password_changes`] before it was checked.
+    /// [`Voucher::password_changes`] before the check.
     changes: u64,
-    /// With this the broker sees at once whether it still is.
+    /// Lets the broker confirm cheaply that the password is still valid.
     pub(super) stamp: Hidden,
 }
 
@@ -99,14 +99,14 @@ impl Passwords {
         Self { voucher, right: Mutex::default() }
     }
 
-    /// Whether that is the user's password. The broker is asked through `node`, and counts those that are wrong. What is given says later
-    /// whether it [still is](Self::confirm).
+    /// Checks a user's password with the broker through `node`; the broker counts failures. The result can be [confirmed](Self::confirm)
+    /// later.
     ///
     /// Cached passwords pass the throttle too, or the cache would answer any number of guesses. Only a connection that repeats its last
     /// successful login is exempt.
     ///
     /// # Errors
-    /// When it is not, or cannot be checked now.
+    /// Returns an error if the password is wrong or cannot be checked now.
     pub(super) async fn check(
         &self,
         node: &Client,
@@ -140,7 +140,7 @@ impl Passwords {
         checked
     }
 
-    /// Runs a password check if the throttle admits it. Returns what the client is to hear, and after what delay.
+    /// Runs a password check if the throttle admits it. Returns the result for the client and the delay before sending it.
     async fn throttle(
         &self,
         address: IpAddr,
@@ -158,17 +158,17 @@ impl Passwords {
                 attempt.succeed();
                 Duration::ZERO
             }
-            // It stays charged: a node whose metadata is not current may say this of a wrong password.
+            // The attempt stays charged: a node with stale metadata may return this for a wrong password.
             Err(problem) if problem.is_passing() => Duration::ZERO,
             Err(_) => attempt.fail(),
         };
         (checked, delay)
     }
 
-    /// Whether a password is right, or still is if `cached` says that it was. That needs no password.
+    /// Verifies a password, or confirms that the one in `cached` is still valid, which needs no password.
     ///
     /// # Errors
-    /// When it is not, or cannot be checked now.
+    /// Returns an error if the password is wrong or cannot be checked now.
     pub(super) async fn confirm(
         &self,
         node: &Client,
@@ -183,7 +183,7 @@ impl Passwords {
         let wrong = || refusal("the user or the password is wrong");
         let stamp = cached.as_ref().map(|right| right.stamp.clone());
         if password.is_empty() && stamp.is_none() {
-            // Nobody has that one.
+            // No user has an empty password.
             return Err(wrong());
         }
         let (user, password) = (user.to_owned(), Hidden(password.as_bytes().to_vec()));
@@ -205,7 +205,7 @@ impl Passwords {
     fn find(&self, digest: &[u8]) -> Slot {
         let mut right = self.lock();
         if right.len() >= REMEMBERED_MAX && !right.contains_key(digest) {
-            // Somebody waits for the others.
+            // Keep only the entries that a request is using.
             right.retain(|_, slot| Arc::strong_count(slot) > 1);
         }
         Arc::clone(right.entry(digest.to_vec()).or_default())

@@ -1,4 +1,4 @@
-//! The port: taken before the broker recovers, listening only when it serves.
+//! The HTTP port: bound before the broker recovers, and listening only once it serves.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -8,26 +8,26 @@ use rustix::net::{
     AddressFamily, SocketFlags, SocketType, bind, getsockname, ipproto, listen, socket_with, sockopt,
 };
 
-/// Connections that the kernel keeps until they are taken.
+/// Maximum number of connections that the kernel queues until they are accepted.
 const BACKLOG: i32 = 1024;
 
-/// A client that takes nothing of what it is sent for so long is gone, or as good as gone.
+/// A client that accepts no data for this long is considered gone.
 const TAKEN_WITHIN_MS: u32 = 120_000;
 
-/// A port that is taken and does not listen yet.
+/// A bound port that is not listening yet.
 #[derive(Debug)]
 pub struct Port {
     socket: OwnedFd,
     address: SocketAddr,
-    /// Whether any other port will do.
+    /// Whether any other port may be used.
     or_any: bool,
 }
 
 impl Port {
-    /// Takes the port of `address`; a free one of the same host where it is taken and `or_any`.
+    /// Binds `address`, or, with `or_any`, a free port of the same host if that one is taken.
     ///
     /// # Errors
-    /// What the operating system says.
+    /// Returns the operating system's error.
     pub fn bind(address: SocketAddr, or_any: bool) -> io::Result<Self> {
         match Self::bind_exactly(address) {
             Ok((socket, address)) => Ok(Self { socket, address, or_any }),
@@ -43,29 +43,29 @@ impl Port {
         let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
         let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
         let socket = socket_with(family, SocketType::STREAM, flags, Some(ipproto::TCP))?;
-        // A restart must not wait for connections of before to be forgotten.
+        // A restart must not wait for the previous run's connections to time out.
         sockopt::set_socket_reuseaddr(&socket, true)?;
-        // Its connections inherit this. Without it a client that stops reading keeps its own for ever.
+        // Accepted connections inherit this. Without it, a client that stops reading keeps its connection forever.
         sockopt::set_tcp_user_timeout(&socket, TAKEN_WITHIN_MS)?;
         bind(&socket, &address)?;
         let address = SocketAddr::try_from(getsockname(&socket)?)?;
         Ok((socket, address))
     }
 
-    /// What was taken.
+    /// Returns the bound address.
     pub const fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Listens from now on.
+    /// Starts listening.
     ///
     /// # Errors
-    /// What the operating system says.
+    /// Returns the operating system's error.
     pub(crate) fn listen(self) -> io::Result<TcpListener> {
         let Self { mut socket, address, or_any } = self;
         match listen(&socket, BACKLOG) {
             Ok(()) => {}
-            // Two may take a port that neither listens on yet: the first to listen has it.
+            // Two sockets can bind a port while neither listens; the first to listen gets it.
             Err(error) if or_any && error == rustix::io::Errno::ADDRINUSE => {
                 (socket, _) = Self::bind_exactly(SocketAddr::new(address.ip(), 0))?;
                 listen(&socket, BACKLOG)?;

@@ -1,4 +1,4 @@
-//! What went wrong, as `application/problem+json` (RFC 9457).
+//! Error responses, as `application/problem+json` (RFC 9457).
 
 use std::time::Duration;
 
@@ -8,15 +8,15 @@ use axum::response::{IntoResponse, Response};
 use ringmain_client::{ClientError, ErrorCode, Fault, GroupErrorCode};
 use serde_json::{Value, json};
 
-/// When to try again what cannot be done now.
+/// The retry delay for a transient error.
 const RETRY_SOON: Duration = Duration::from_secs(1);
-/// When to try again what waits for an operator, such as room on a disk.
+/// The retry delay for an error that needs an operator, such as a full disk.
 const RETRY_LATER: Duration = Duration::from_secs(30);
 
-/// How clients log in (RFC 7617).
+/// The Basic authentication challenge (RFC 7617).
 const BASIC: &str = "Basic realm=\"ringmain\"";
 
-/// An answer that is an error.
+/// An error response.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Problem {
     status: StatusCode,
@@ -24,7 +24,7 @@ pub(super) struct Problem {
     code: &'static str,
     detail: String,
     retry_after: Option<Duration>,
-    /// More about it, under a name of its own.
+    /// An additional field, with its name.
     further: Option<(&'static str, Value)>,
 }
 
@@ -33,60 +33,60 @@ impl Problem {
         Self { status, code, detail: detail.into(), retry_after: None, further: None }
     }
 
-    /// The request is wrong: sent again unchanged, it fails again.
+    /// Creates the error for an invalid request, which fails again if it is resent unchanged.
     pub(super) fn invalid(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, ErrorCode::InvalidRequest.name(), detail)
     }
 
-    /// Whoever asks may not do that.
+    /// Creates the error for a request that the caller is not authorized to make.
     pub(super) fn forbidden(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::FORBIDDEN, "forbidden", detail)
     }
 
-    /// It may work in a moment.
+    /// Creates the error for a request that may succeed shortly.
     pub(super) fn unavailable(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", detail).retry_after(RETRY_SOON)
     }
 
-    /// The gateway met one.
+    /// Creates the error for a bug in the gateway.
     pub(super) fn bug() -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", "this is a bug; the broker's log says more")
     }
 
-    /// The same with a time after which trying again makes sense.
+    /// Sets the delay after which a retry makes sense.
     #[must_use]
     pub(super) fn retry_after(self, after: Duration) -> Self {
         Self { retry_after: Some(after), ..self }
     }
 
-    /// The same with the place in front where it was met.
+    /// Prefixes the detail with the location of the error.
     #[must_use]
     pub(super) fn within(self, place: &str) -> Self {
         Self { detail: format!("{place}: {}", self.detail), ..self }
     }
 
-    /// The same with more about it.
+    /// Adds a field to the document.
     #[must_use]
     pub(super) fn with(self, name: &'static str, value: Value) -> Self {
         Self { further: Some((name, value)), ..self }
     }
 
-    /// Whether this is what was wrong.
+    /// Returns whether the problem has this error code.
     pub(super) fn is(&self, code: ErrorCode) -> bool {
         self.code == code.name()
     }
 
-    /// Whether it may be over without anybody doing something.
+    /// Returns whether the problem may resolve on its own.
     pub(super) const fn is_passing(&self) -> bool {
         self.retry_after.is_some()
     }
 
-    /// What it says of one record of several.
+    /// Returns the short form, used for one record among several.
     pub(super) fn brief(&self) -> Value {
         json!({ "code": self.code, "detail": self.detail })
     }
 
-    /// The document. Fields may only be added: programs read them.
+    /// Returns the JSON document. Programs read it, so fields may only be added.
     pub(super) fn text(&self) -> String {
         let title = self.status.canonical_reason().unwrap_or("Error");
         let mut document = json!({ "title": title, "status": self.status.as_u16(), "detail": self.detail, "code": self.code });
@@ -97,7 +97,7 @@ impl Problem {
     }
 }
 
-/// What [`Problem::text`] looks like.
+/// Returns the schema of [`Problem::text`].
 pub(super) fn schema() -> Value {
     json!({
         "type": "object",
@@ -108,7 +108,7 @@ pub(super) fn schema() -> Value {
             "code": { "type": "string", "description": "A stable name of what was wrong." },
             "messages": {
                 "type": "array",
-                "description": "What became of each record, where several were sent: its place, or code and detail.",
+                "description": "The result of each record, if several were sent: its position, or code and detail.",
                 "items": { "type": "object" },
             },
         },
@@ -127,7 +127,7 @@ impl From<ClientError> for Problem {
                 GroupErrorCode::Full => StatusCode::TOO_MANY_REQUESTS,
                 GroupErrorCode::InvalidName | GroupErrorCode::TooLarge => StatusCode::BAD_REQUEST,
                 _ if error.fault() == Fault::Retriable => StatusCode::SERVICE_UNAVAILABLE,
-                // Its consumers are there, and have to go first.
+                // The group still has consumers, which must leave first.
                 _ => StatusCode::CONFLICT,
             };
             let is_passing = status == StatusCode::SERVICE_UNAVAILABLE || *code == GroupErrorCode::Full;
@@ -154,7 +154,7 @@ impl From<ClientError> for Problem {
             | ErrorCode::InvalidPartitions
             | ErrorCode::InvalidBatch
             | ErrorCode::InvalidTimestamp => (StatusCode::BAD_REQUEST, None),
-            // What the gateway itself got wrong, and what the broker cannot go on with.
+            // Mistakes of the gateway itself, and unrecoverable broker errors.
             _ => (StatusCode::INTERNAL_SERVER_ERROR, None),
         };
         Self { status, code: code.name(), detail: error.to_string(), retry_after, further: None }

@@ -1,4 +1,4 @@
-//! The part of an address behind `?`: only parameters that the path has, each once.
+//! Parses query strings. Only the route's own parameters are accepted, each at most once.
 
 use core::fmt::Display;
 use core::ops::RangeInclusive;
@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::problem::Problem;
 
-/// A parameter that a path has.
+/// A query parameter of a route.
 #[derive(Clone, Copy)]
 pub(super) struct Parameter {
     pub(super) name: &'static str,
@@ -18,17 +18,17 @@ pub(super) struct Parameter {
     pub(super) schema: fn() -> Value,
 }
 
-/// What was given.
+/// The parameters of a request.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Query {
     given: BTreeMap<String, String>,
 }
 
 impl Query {
-    /// Reads the parameters of an address; `known` are those of its path.
+    /// Parses the query of `uri`; `known` are the parameters of its route.
     ///
     /// # Errors
-    /// When one is unknown, given twice or no text.
+    /// Returns an error if a parameter is unknown, repeated or not valid text.
     pub(super) fn parse(uri: &Uri, known: &[Parameter]) -> Result<Self, Problem> {
         let mut given = BTreeMap::new();
         for pair in uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
@@ -46,15 +46,15 @@ impl Query {
         Ok(Self { given })
     }
 
-    /// The text of a parameter.
+    /// Returns the text of a parameter.
     pub(super) fn text(&self, name: &str) -> Option<&str> {
         self.given.get(name).map(String::as_str)
     }
 
-    /// A parameter that is a whole number.
+    /// Returns an integer parameter.
     ///
     /// # Errors
-    /// When it is something else, or outside `range`.
+    /// Returns an error if the value is not an integer within `range`.
     pub(super) fn number<T: FromStr + PartialOrd + Display>(
         &self,
         name: &str,
@@ -71,10 +71,10 @@ impl Query {
         }
     }
 
-    /// A parameter that is `true` or `false`; without it, `false`.
+    /// Returns a boolean parameter, which defaults to `false`.
     ///
     /// # Errors
-    /// When it is something else.
+    /// Returns an error if the value is neither `true` nor `false`.
     pub(super) fn truth(&self, name: &str) -> Result<bool, Problem> {
         match self.text(name) {
             None | Some("false") => Ok(false),

@@ -1,4 +1,4 @@
-//! How often each client may ask, where there is a limit. Logic without IO.
+//! The optional limit on each client's request rate. Logic without IO.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -10,37 +10,38 @@ use tokio::time::Instant;
 
 use super::problem::Problem;
 
-/// Clients that are told apart; all further ones share one allowance.
+/// Maximum number of individually tracked clients. All further clients share one allowance.
 const CLIENTS_MAX: usize = 10_000;
-/// What was saved up in this time may be spent at once.
+/// The burst window: this much unused allowance may be spent at once.
 const SAVED_UP: Duration = Duration::from_secs(1);
 
-/// Requests that each client may send a second, over time: the generic cell rate algorithm (ITU-T I.371).
+/// Limits each client's average request rate with the generic cell rate algorithm (ITU-T I.371).
 #[derive(Debug)]
 pub(super) struct Rate {
-    /// Between two requests of a client that sends them evenly.
+    /// The interval between evenly spaced requests.
     interval: Duration,
-    /// By when the requests of a client would be through if they had come evenly; `None` stands for all that have no place.
+    /// Each client's theoretical arrival time: when its requests would be done if evenly spaced. The key `None` covers all untracked
+    /// clients.
     through: BTreeMap<Option<IpAddr>, Instant>,
-    /// When places were looked for last: going through all of them for each request would help who sends too many.
+    /// When expired entries were last swept. Sweeping on every request would benefit a flooding client.
     sought: Option<Instant>,
 }
 
 impl Rate {
-    /// So many a second.
+    /// Creates a limit of `per_second` requests per second.
     pub(super) fn of(per_second: NonZeroU32) -> Self {
         Self { interval: SAVED_UP / per_second.get(), through: BTreeMap::new(), sought: None }
     }
 
-    /// A request of a client comes.
+    /// Charges one request to a client.
     ///
     /// # Errors
-    /// When it came too soon; says when it may come again.
+    /// Returns an error with a retry delay if the request exceeds the rate.
     pub(super) fn take(&mut self, now: Instant, client: IpAddr) -> Result<(), Problem> {
         let client = Some(client);
         let is_due = self.sought.is_none_or(|sought| now - sought >= SAVED_UP);
         if is_due && self.through.len() >= CLIENTS_MAX && !self.through.contains_key(&client) {
-            // Who has been silent for long enough is as good as new.
+            // A client that has been idle long enough is equivalent to a new one.
             self.through.retain(|_, through| *through > now);
             self.sought = Some(now);
         }

@@ -1,4 +1,4 @@
-//! Memory for answers that clients have not taken yet: those who ask for much and read slowly share it, whatever they ask for.
+//! The memory budget for responses that clients have not read yet. All slow readers of large responses share it, on every route.
 
 use std::sync::Arc;
 
@@ -10,47 +10,47 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::problem::Problem;
 
-/// What is no larger needs no place: the number of connections bounds it.
+/// Responses up to this size are not charged, because the number of connections bounds them.
 pub(super) const SMALL_BYTES_MAX: usize = 64 * 1024;
-/// What room is counted in.
+/// The unit of the budget.
 const UNIT_BYTES: usize = 1024;
 
-/// Room for answers, over all clients.
+/// The memory budget for responses, across all clients.
 #[derive(Clone, Debug)]
 pub(super) struct AnswerRoom {
     units: Arc<Semaphore>,
     units_max: usize,
 }
 
-/// A part of it, until it is dropped.
+/// A reservation in the budget, released on drop.
 #[derive(Debug)]
 pub(super) struct Place {
     room: AnswerRoom,
     held: Option<OwnedSemaphorePermit>,
 }
 
-/// Text that keeps its place until the client has taken it.
+/// Text that holds its reservation until the client has read it.
 struct Waiting {
     text: Bytes,
     _place: Place,
 }
 
 impl AnswerRoom {
-    /// Room for so many bytes.
+    /// Creates a budget of `bytes`.
     pub(super) fn of(bytes: usize) -> Self {
         let units_max = bytes / UNIT_BYTES;
         Self { units: Arc::new(Semaphore::new(units_max)), units_max }
     }
 
-    /// A place that has no size yet.
+    /// Returns an empty reservation.
     pub(super) fn place(&self) -> Place {
         Place { room: self.clone(), held: None }
     }
 
-    /// Gives a text its place.
+    /// Charges `text` to the budget until it is dropped.
     ///
     /// # Errors
-    /// When others hold the room.
+    /// Returns an error if the budget is exhausted.
     pub(super) fn hold(&self, text: Bytes) -> Result<Bytes, Problem> {
         if text.len() <= SMALL_BYTES_MAX {
             return Ok(text);
@@ -60,7 +60,8 @@ impl AnswerRoom {
         Ok(Bytes::from_owner(Waiting { text, _place: place }))
     }
 
-    /// The same for a whole answer, or the problem in its stead. A stream is let through: its events have places of their own.
+    /// Charges a whole response to the budget, or returns a problem instead. Streams pass through, because their events are charged
+    /// individually.
     pub(super) async fn keep(&self, answer: Response) -> Response {
         let length = answer.body().size_hint().exact();
         if length.is_none_or(|length| length <= SMALL_BYTES_MAX as u64) {
@@ -76,17 +77,17 @@ impl AnswerRoom {
 }
 
 impl Place {
-    /// Makes it as large as that, unless so little needs none.
+    /// Grows the reservation to `bytes`, unless that is too small to be charged.
     ///
     /// # Errors
-    /// When others hold the room, or when all of it were too little.
+    /// Returns an error if the budget is exhausted or could never hold this much.
     pub(super) fn extend(&mut self, bytes: usize) -> Result<(), Problem> {
         if bytes <= SMALL_BYTES_MAX {
             return Ok(());
         }
         let units = bytes.div_ceil(UNIT_BYTES);
         if units > self.room.units_max {
-            // As with a record that was compressed well.
+            // This can happen with a highly compressed record.
             let detail = format!(
                 "the answer would have {bytes} bytes, too many for HTTP: use the command line or a Kafka client"
             );

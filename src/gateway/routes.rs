@@ -1,4 +1,4 @@
-//! Every path, who answers there, and what is said of it in `/openapi.json`: one table for both.
+//! The routing table: every path, its handler, and its description in `/openapi.json`.
 
 use std::sync::Arc;
 
@@ -22,10 +22,10 @@ use super::query::Parameter;
 use super::topics::{self, LIST, MorePartitions, NewTopic, TopicChange};
 use super::{App, cluster, console, health, metrics, openapi, traffic};
 
-/// The type of most bodies.
+/// The media type of most bodies.
 pub(super) const JSON: &str = "application/json";
 
-/// A type of body, and what such a one holds.
+/// A media type and the schema of such a body.
 type Content = (&'static str, fn() -> Value);
 
 /// One method of one path.
@@ -34,18 +34,18 @@ pub(super) struct Route {
     pub(super) path: &'static str,
     pub(super) does: &'static str,
     pub(super) query: &'static [Parameter],
-    /// Headers that mean something here.
+    /// The request headers that the route uses.
     pub(super) headers: &'static [Parameter],
-    /// What it takes in its body, by type.
+    /// The accepted request bodies, by media type.
     pub(super) takes: &'static [Content],
-    /// Statuses and document where all is well.
+    /// The success statuses and the response schema.
     pub(super) gives: (&'static [u16], fn() -> Value),
-    /// What may be wrong, by status, beside what may be with any request, and with any body.
+    /// The error statuses, besides those common to all requests and all bodies.
     pub(super) refuses: &'static [u16],
     pub(super) by: fn() -> MethodRouter<Arc<App>>,
 }
 
-/// What programs rely on. Add to it freely; nothing leaves it.
+/// The public API. Routes may be added but never removed.
 pub(super) const ROUTES: &[Route] = &[
     Route {
         method: "get",
@@ -83,7 +83,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: "get",
         path: "/v1/cluster/rates",
-        does: "What the node does now: looks twice, a second apart.",
+        does: "The node's current rates, from two samples a second apart.",
         query: &[],
         headers: &[],
         takes: &[],
@@ -105,7 +105,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: "post",
         path: "/v1/topics",
-        does: "Creates a topic; it can be used when this is answered. With `validate_only` nothing is created, and the status \
+        does: "Creates a topic; it is usable once this returns. With `validate_only` nothing is created, and the status \
                is 200.",
         query: &[],
         headers: &[],
@@ -150,7 +150,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: "post",
         path: "/v1/topics/{topic}/partitions",
-        does: "Raises the number of partitions; keys may find another one from then on.",
+        does: "Raises the number of partitions; keys may map to another partition afterwards.",
         query: &[],
         headers: &[],
         takes: &[(JSON, MorePartitions::schema)],
@@ -161,7 +161,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: "post",
         path: "/v1/topics/{topic}/messages",
-        does: "Produces a record, or several; answered when they are on stable storage. A body of another type than JSON is \
+        does: "Produces a record, or several; responds once they are on stable storage. A body of another type than JSON is \
                the value of one record. With an `Idempotency-Key` a request that is sent again within an hour is \
                carried out once.",
         query: PRODUCE,
@@ -175,7 +175,7 @@ pub(super) const ROUTES: &[Route] = &[
         method: "get",
         path: "/v1/topics/{topic}/messages",
         does: "Reads records. With `Accept: text/event-stream` each record is an event as soon as it is committed, and a \
-               client that comes back with `Last-Event-ID` goes on where it was.",
+               client that reconnects with `Last-Event-ID` resumes at its position.",
         query: READ,
         headers: read::HEADERS,
         takes: &[],
@@ -187,7 +187,7 @@ pub(super) const ROUTES: &[Route] = &[
         method: "get",
         path: "/v1/topics/{topic}/consumers/{group}/messages",
         does: "Reads records for a consumer group: from where it is in each partition, unless `offset` or `time_ms` says \
-               something else. `PUT …/offsets` commits what was worked through.",
+               something else. `PUT …/offsets` commits what was processed.",
         query: READ,
         headers: read::HEADERS,
         takes: &[],
@@ -209,8 +209,8 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: "put",
         path: "/v1/topics/{topic}/consumers/{group}/offsets",
-        does: "Commits an offset of a consumer group in a partition; the answer says which offset is read next. Refused while \
-               the group has consumers that share partitions out among themselves.",
+        does: "Commits an offset of a consumer group in a partition; the response has the next offset to read. Refused while \
+               the group has members with assigned partitions.",
         query: &[],
         headers: &[],
         takes: &[(JSON, Progress::schema)],
@@ -232,7 +232,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: "get",
         path: "/v1/groups/{group}",
-        does: "Describes a group: its consumers, what each reads, and how far it is.",
+        does: "Describes a group: its consumers, their assignments, and their progress.",
         query: &[],
         headers: &[],
         takes: &[],
@@ -275,7 +275,7 @@ pub(super) const ROUTES: &[Route] = &[
     },
 ];
 
-/// All of them, and those for machines that look after the node, and for people.
+/// Returns the router for the API routes, the monitoring endpoints and the console.
 pub(super) fn router(app: Arc<App>) -> Router {
     let rest = ROUTES.iter().fold(Router::new(), |router, route| router.route(route.path, (route.by)()));
     rest.route("/healthz", get(health::alive))

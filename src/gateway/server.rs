@@ -1,4 +1,4 @@
-//! Connections: taken, counted, limited in time and number, and ended in order.
+//! Accepts HTTP connections, limits their number and duration, and closes them gracefully.
 
 use std::convert::Infallible;
 use std::net::IpAddr;
@@ -24,28 +24,28 @@ use super::link::Link;
 use super::socket;
 use super::traffic::now;
 
-/// How long the head of a request may take, and how long a connection may wait for its next one. Longer than the 60 s after which usual
-/// load balancers let go of one: who closes first must not be whom the next request goes to.
+/// The timeout for a request head, and for an idle connection. It exceeds the usual 60 s of load balancers, so that the side that sends the
+/// next request closes first.
 pub(super) const HEAD_WITHIN: Duration = Duration::from_secs(90);
-/// How long running requests have when the node stops.
+/// The grace period for running requests when the node stops.
 const END_WITHIN: Duration = Duration::from_secs(2);
-/// When to try again after a connection could not be taken, as for want of descriptors.
+/// The delay after a failed accept, for example for lack of descriptors.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
 
-/// Whom a request comes from.
+/// The sender of a request.
 #[derive(Clone, Debug)]
 pub(super) struct Sender {
     pub(super) address: IpAddr,
-    /// Whether nobody on the way can read or change it.
+    /// Whether the connection uses TLS.
     pub(super) is_encrypted: bool,
-    /// Whether clients need a certificate, and this one has shown none.
+    /// Whether clients need a certificate and this one presented none.
     pub(super) lacks_certificate: bool,
-    /// The user that its certificate names.
+    /// The user named by the client's certificate.
     pub(super) user: Option<Arc<str>>,
     pub(super) connection: Arc<Connection>,
 }
 
-/// Serves until `closing` says so; returns when the last request has ended, or has had its time.
+/// Serves until `closing` is set. Returns when the last request has finished or the grace period is over.
 pub(super) async fn serve(
     listener: std::net::TcpListener,
     router: Router,
@@ -82,7 +82,7 @@ pub(super) async fn serve(
                     connection: Arc::clone(&connection),
                 };
                 let serving = async move {
-                    // Answers are whole: waiting for more to send only delays them. Without it they come late, and come.
+                    // Responses are written whole, so Nagle's algorithm only delays them. If this fails, they are merely late.
                     let _ = stream.set_nodelay(true);
                     let stream = Arc::new(stream);
                     if let Some((link, sender)) = entrance.admit(&stream, sender, &mut closing).await {
@@ -106,7 +106,7 @@ pub(super) async fn serve(
     }
     drop(listener);
     let all = u32::try_from(sockets_max).unwrap_or(u32::MAX);
-    // Whoever is not done by then is cut off.
+    // Connections that are still open then are dropped.
     let _ = timeout(END_WITHIN, sockets.acquire_many(all)).await;
 }
 
@@ -127,7 +127,7 @@ async fn attend(
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEAD_WITHIN)
-        // A client may say that it has no further request before it is answered.
+        // A client may half-close before it gets its response.
         .half_close(true)
         .serve_connection(TokioIo::new(link), service);
     let ended = {
@@ -145,14 +145,14 @@ async fn attend(
     }
     tokio::select! {
         () = socket::close(stream) => {}
-        // A node that stops waits for nobody who has its answer.
+        // A stopping node does not wait for a client whose response is written.
         () = closed(&mut closing) => {}
     }
 }
 
 /// Waits until the node stops.
 pub(super) async fn closed(closing: &mut watch::Receiver<bool>) {
-    // Whoever would say so is gone only when all is over.
+    // The sender is dropped only after shutdown.
     drop(closing.wait_for(|closing| *closing).await);
 }
 

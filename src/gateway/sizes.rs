@@ -1,4 +1,4 @@
-//! What topics take on the disks of this node. To tell it, all partitions are gone through, so that is done for everybody at once.
+//! Caches the disk usage of topics on this node for all callers, because computing it scans every partition.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,15 +11,15 @@ use tokio::time::Instant;
 use super::callers::Caller;
 use super::traffic::now;
 
-/// For how long it is told before somebody looks again.
+/// How long the sizes are cached.
 const TOLD_FOR: Duration = Duration::from_secs(10);
 
-/// As it was found last.
+/// The most recently fetched sizes.
 #[derive(Debug, Default)]
 pub(super) struct Sizes(Mutex<Option<(Instant, Arc<[TopicSize]>)>>);
 
 impl Sizes {
-    /// Those of all topics: only for who tells each caller of those alone that he may see.
+    /// Returns the sizes of all topics. The calling code must show each client only the topics that it may see.
     pub(super) async fn get(&self, node: &Caller) -> Result<Arc<[TopicSize]>, ClientError> {
         let mut found = self.0.lock().await;
         if let Some((at, sizes)) = &*found

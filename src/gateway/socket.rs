@@ -1,4 +1,4 @@
-//! A client's socket: whoever answers shares it with whoever watches the client, and it is closed in stages.
+//! A client's socket, shared between the request handler and the EOF watcher, and closed in stages.
 
 use core::future::pending;
 use core::pin::Pin;
@@ -13,13 +13,13 @@ use tokio::net::TcpStream;
 use tokio::task::yield_now;
 use tokio::time::timeout;
 
-/// How long a client may go on sending after it was answered, and how long it may take to see that it was.
+/// How long a client may keep sending after its response, and how long it may stay silent before it closes.
 const CLOSED_WITHIN: Duration = Duration::from_secs(30);
 const SILENT_AT_MOST: Duration = Duration::from_secs(5);
-/// What it still sends is thrown away in pieces of this size.
+/// The chunk size in which remaining input is discarded.
 const THROWN_BYTES: usize = 16 * 1024;
 
-/// The socket for whoever reads requests and writes answers.
+/// The socket for reading requests and writing responses.
 #[derive(Debug)]
 pub(super) struct Socket(pub(super) Arc<TcpStream>);
 
@@ -73,19 +73,19 @@ fn unless_blocked(result: io::Result<usize>) -> Option<io::Result<usize>> {
     (!result.as_ref().is_err_and(|error| error.kind() == ErrorKind::WouldBlock)).then_some(result)
 }
 
-/// Waits until a client that waits for its answer sends nothing more. It may be gone, or only have no further request.
+/// Waits until a client that awaits its response stops sending. It may be gone, or just have no further request.
 pub(super) async fn sends_no_more(stream: &TcpStream) {
     if matches!(stream.peek(&mut [0]).await, Ok(1..)) {
-        // That is its next request.
+        // The data is the client's next request.
         pending::<()>().await;
     }
 }
 
-/// Closes a connection when all is written. A socket that is closed while its client sends resets the connection, and the client loses the
-/// answer that it has not read: so what it sends is thrown away until it ends, too (RFC 9112, section 9.6).
+/// Closes a connection after everything is written. Closing a socket while the client still sends resets the connection, and the client
+/// loses its unread response. So input is discarded until the client closes too (RFC 9112, section 9.6).
 pub(super) async fn close(stream: &TcpStream) {
     if shutdown(stream, Shutdown::Write).is_err() {
-        // Nobody is there any more.
+        // The client is gone.
         return;
     }
     let throw_away = async {
@@ -98,6 +98,6 @@ pub(super) async fn close(stream: &TcpStream) {
             }
         }
     };
-    // Who takes longer is cut off.
+    // A slower client is disconnected.
     let _ = timeout(CLOSED_WITHIN, throw_away).await;
 }

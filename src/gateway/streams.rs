@@ -21,7 +21,7 @@ pub(super) struct StreamPermit {
 }
 
 impl Streams {
-    /// Two thirds of the connections may be streams.
+    /// Creates the limit: two thirds of the connections may be streams.
     pub(super) fn new(connections_max: usize) -> Arc<Self> {
         Arc::new(Self { capacity: connections_max * 2 / 3, open: Mutex::default() })
     }
@@ -29,7 +29,7 @@ impl Streams {
     /// Counts another stream of `party`. The last quarter of the capacity is only for parties that have fewer streams than are free.
     ///
     /// # Errors
-    /// When the party has its share, or no stream is free.
+    /// Returns an error if the party has reached its limit or no stream is free.
     pub(super) fn acquire(self: &Arc<Self>, party: &Party) -> Result<StreamPermit, Problem> {
         let mut open = self.lock();
         let free = self.capacity - open.values().sum::<usize>();

@@ -1,4 +1,4 @@
-//! Topics, with the verbs of the command line.
+//! The topic routes, which mirror the CLI's commands.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,22 +21,22 @@ use super::live::{self, Watching};
 use super::problem::Problem;
 use super::query::{Parameter, Query};
 
-/// Those of `GET /v1/topics`.
+/// The query parameters of `GET /v1/topics`.
 pub(super) const LIST: &[Parameter] =
-    &[Parameter { name: "internal", what: "Also those of the broker itself.", schema: bool::schema }];
+    &[Parameter { name: "internal", what: "Include the broker's internal topics.", schema: bool::schema }];
 
 requests! {
     /// A topic to be created.
     struct NewTopic {
         /// 1 to 249 of a-z A-Z 0-9 . _ -
         name: String,
-        /// How many; 1 if it is left out.
+        /// The number of partitions; 1 by default.
         partitions: Option<u32>,
-        /// Replicas of each partition; if it is left out, three, or as many as there are nodes.
+        /// Replicas of each partition; by default three, or the number of nodes if that is smaller.
         replication_factor: Option<u16>,
         /// Settings that differ from the defaults.
         configs: Option<BTreeMap<String, String>>,
-        /// Only say whether it would be accepted.
+        /// Only validate the request.
         validate_only: Option<bool>,
     }
 
@@ -44,13 +44,13 @@ requests! {
     struct TopicChange {
         /// Settings to set.
         set: Option<BTreeMap<String, String>>,
-        /// Settings to put back to their defaults.
+        /// Settings to reset to their defaults.
         unset: Option<Vec<String>>,
     }
 
-    /// How many partitions there shall be.
+    /// The new number of partitions.
     struct MorePartitions {
-        /// More than there are; existing records stay where they are.
+        /// Must exceed the current number; existing records stay where they are.
         partitions: u32,
     }
 }
@@ -88,7 +88,7 @@ pub(super) async fn create(By(caller): By, request: Request) -> Result<Response,
         let valid = caller.broker.client().await?.create_topic_with_replicas(request).await?;
         let wanted = replication_factor.filter(|&factor| factor > 0);
         let replication_factor = wanted.unwrap_or(valid.replication_factor);
-        // It has neither an id nor partitions.
+        // A topic that was only validated has neither an id nor partitions.
         let topic = TopicDescription { name, configs, replication_factor, ..valid };
         return Ok(json(&TopicDocument::without_offsets(&topic)));
     }
@@ -145,7 +145,7 @@ pub(super) async fn add_partitions(
     let MorePartitions { partitions } = command(request).await?;
     let client = caller.broker.client().await?;
     let topic = client.add_partitions(&name, partitions).await?;
-    // The caller's next records use the new partitions. If this fails, they are added all the same, and a later refresh finds them.
+    // Refresh so that the caller's next records use the new partitions. If this fails, they still exist, and a later refresh finds them.
     let _ = client.refreshed_topic(&name).await;
     Ok(json(&TopicDocument::without_offsets(&topic)))
 }
@@ -156,7 +156,7 @@ pub(super) async fn delete(By(caller): By, At(name): At<String>) -> Result<Respo
     Ok(json(&DeletedDocument { name, id }))
 }
 
-/// Where the partitions of a topic begin and end.
+/// Returns the start and end offsets of a topic's partitions.
 async fn ends(client: &Client, topic: &TopicDescription) -> Result<Ends, ClientError> {
     let metadata = TopicMetadata {
         error: 0,

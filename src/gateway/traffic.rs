@@ -1,4 +1,4 @@
-//! What HTTP clients have asked for, and how long it took, by route: for `/metrics`.
+//! Counts HTTP requests and their latency by route, for `/metrics`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,13 +15,13 @@ use super::problem::Problem;
 use super::server::Sender;
 use super::{App, logins};
 
-/// Whoever looks whether the node lives has no certificate, and no password.
+/// The paths of health probes, which have neither a certificate nor a password.
 const PROBES: [&str; 2] = ["/healthz", "/readyz"];
-/// What a request for something that there is not is counted as.
+/// The route label for requests that match no route.
 const UNMATCHED: &str = "unmatched";
-/// What a method that no route has is counted as.
+/// The method label for methods that no route has.
 const OTHER_METHOD: &str = "OTHER";
-/// Upper ends of the buckets: doublings from about a quarter of a millisecond to 8 s.
+/// Upper bounds of the buckets, doubling from about a quarter of a millisecond to 8 s.
 pub(super) const BUCKET_NANOS: [u64; 16] = {
     let mut nanos = [1 << 18; 16];
     let mut bucket = 1;
@@ -38,7 +38,7 @@ pub(super) struct Traffic {
     routes: Mutex<BTreeMap<Kind, Times>>,
 }
 
-/// Which requests are counted together.
+/// The labels by which requests are grouped.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Kind {
     pub(super) route: String,
@@ -46,12 +46,12 @@ pub(super) struct Kind {
     pub(super) status: u16,
 }
 
-/// How often, and how long it took until the answer began.
+/// The request count and the latency until the response began.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Times {
     pub(super) count: u64,
     pub(super) total: Duration,
-    /// Beside each of [`BUCKET_NANOS`]; what took longer is in none.
+    /// The count for each of [`BUCKET_NANOS`]. Slower requests are in no bucket.
     pub(super) buckets: [u64; BUCKET_NANOS.len()],
 }
 
@@ -67,13 +67,13 @@ impl Traffic {
         }
     }
 
-    /// All that was counted.
+    /// Returns a snapshot of all counts.
     pub(super) fn tell(&self) -> BTreeMap<Kind, Times> {
         self.routes.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
-/// Looks at every request first, and counts every answer.
+/// Middleware that checks every request first and counts every response.
 pub(super) async fn watch(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
     let began = now();
     let route = request.extensions().get::<MatchedPath>().map_or(UNMATCHED, MatchedPath::as_str).to_owned();
@@ -83,16 +83,16 @@ pub(super) async fn watch(State(app): State<Arc<App>>, request: Request, next: N
         Err(problem) => problem.into_response(),
     };
     let mut response = app.answer_room.keep(response).await;
-    // Whatever a record holds, no browser takes it for something else than it is said to be.
+    // Keep browsers from sniffing another content type from a record's contents.
     response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     app.traffic.count(Kind { route, method, status: response.status().as_u16() }, now() - began);
     response
 }
 
-/// Whether it may be looked at.
+/// Checks whether the request may be processed.
 fn check(app: &App, request: &Request) -> Result<(), Problem> {
     let sender: Option<&Sender> = request.extensions().get();
-    // Where there are users, he may log in instead.
+    // If authentication is enabled, the client may log in instead.
     let lacks_certificate =
         sender.is_some_and(|sender| sender.lacks_certificate) && !app.logins.are_possible();
     if lacks_certificate && !is_probe(request) {
@@ -104,17 +104,17 @@ fn check(app: &App, request: &Request) -> Result<(), Problem> {
     check_rate(app, request)
 }
 
-/// Whether it only asks if the node lives, or serves.
+/// Returns whether the request is a liveness or readiness probe.
 pub(super) fn is_probe(request: &Request) -> bool {
     PROBES.contains(&request.uri().path())
 }
 
-/// Whether its sender may send it now. Who looks after the node is always answered.
+/// Applies the rate limit to the request's sender. Monitoring requests are exempt.
 fn check_rate(app: &App, request: &Request) -> Result<(), Problem> {
     let (Some(rate), Some(&Sender { address, .. })) = (&app.rate, request.extensions().get()) else {
         return Ok(());
     };
-    // Whoever tries passwords may do so at any path.
+    // Passwords can be guessed on any path.
     let has_password = request.headers().contains_key(AUTHORIZATION) || request.method() == Method::POST;
     if !request.uri().path().starts_with("/v1/") && !has_password {
         return Ok(());
@@ -122,12 +122,12 @@ fn check_rate(app: &App, request: &Request) -> Result<(), Problem> {
     rate.lock().unwrap_or_else(PoisonError::into_inner).take(now(), address)
 }
 
-/// The gateway's stopwatch.
+/// Returns the gateway's monotonic time.
 pub(super) fn now() -> Instant {
     Instant::now()
 }
 
-/// A client may send any word for a method: only known ones are names of their own.
+/// Returns the label for a method. A client can send any method, so only known ones get their own label.
 fn name_of(method: &Method) -> &'static str {
     let known = [Method::GET, Method::HEAD, Method::POST, Method::PUT, Method::PATCH, Method::DELETE];
     let names = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"];

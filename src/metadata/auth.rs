@@ -1,4 +1,4 @@
-//! The `--auth` setting of each node, as the metadata log records it. The strictest one is the login mode of the whole cluster.
+//! The `--auth` setting of each node, as recorded in the metadata log. The strictest one is the authentication mode of the whole cluster.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use ringmain_wire::native::messages::ConfigEntry;
 
 use super::catalog::Change;
 
-/// The reserved id under which the settings are a [`Change::AlterTopic`]: that enum is public, and cannot gain a variant.
+/// The reserved id under which the settings are stored as a [`Change::AlterTopic`], because that enum is public and cannot gain a variant.
 pub const AUTH_SETTINGS: TopicId = TopicId([0xfb; 16]);
 
-/// The nodes whose setting is not `off`. A cluster without logins has none, and so never writes the record.
+/// The nodes whose setting is not `off`. A cluster without authentication has none, and so never writes the record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AuthSettings(BTreeMap<NodeId, Demand>);
 
@@ -25,7 +25,7 @@ impl AuthSettings {
         Self(configs.iter().filter_map(setting).collect())
     }
 
-    /// The record that replaces all settings with these.
+    /// Returns the record that replaces all settings with these.
     pub fn change(&self) -> Change {
         let entry = |(node, demand): (&NodeId, &Demand)| ConfigEntry {
             key: node.to_string(),
@@ -34,20 +34,20 @@ impl AuthSettings {
         Change::AlterTopic { id: AUTH_SETTINGS, configs: self.0.iter().map(entry).collect() }
     }
 
-    /// The login mode of the cluster.
+    /// Returns the authentication mode of the cluster.
     pub fn demand(&self) -> Demand {
         self.0.values().copied().max().unwrap_or_default()
     }
 
-    /// The nodes that the login mode of the cluster comes from.
+    /// Returns the nodes whose setting determines the cluster's authentication mode.
     pub fn strictest(&self) -> impl Iterator<Item = NodeId> {
         let demand = self.demand();
         self.0.iter().filter(move |(_, own)| **own == demand).map(|(&node, _)| node)
     }
 
-    /// The settings as they should be, given the `members` and the setting that each has `reported`, if it has.
+    /// Returns the updated settings, given the `members` and the setting that each has `reported`, if any.
     ///
-    /// A node that has left keeps its entry until a member is as strict: taking a node out never opens the cluster.
+    /// A departed node keeps its entry until a member is equally strict, so removing a node never weakens authentication.
     pub fn updated(&self, members: &[NodeId], reported: impl Fn(NodeId) -> Option<Demand>) -> Self {
         let setting = |&node: &NodeId| Some((node, reported(node).or_else(|| self.0.get(&node).copied())?));
         let mut updated =

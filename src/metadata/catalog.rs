@@ -1,7 +1,7 @@
-//! The topics of the cluster: a state machine over the changes that the metadata log holds.
+//! The topics of the cluster: a state machine over the changes in the metadata log.
 //!
-//! Every shard keeps a copy and applies the same changes in the same order; only the [controller](super::controller)
-//! decides on them. View: cluster, as far as this shard has heard.
+//! Every shard keeps its own catalog and applies the same changes in the same order; only the [controller](super::controller) decides on
+//! them. View: cluster, as far as this shard has applied the changes.
 
 use core::ops::Bound;
 use std::collections::{BTreeMap, VecDeque};
@@ -23,60 +23,61 @@ use super::controller::REPLICATION_FACTOR_DEFAULT;
 use super::layout::{Layout, Places};
 use super::level::Level;
 
-/// Topics of which it is remembered that they were deleted.
+/// The maximum number of deleted topics that are remembered.
 const DELETED_MAX: usize = 1_000;
 
 /// A topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topic {
-    /// Its name.
+    /// The topic's name.
     pub name: String,
-    /// Its id.
+    /// The topic's id.
     pub id: TopicId,
-    /// Partitions.
+    /// The number of partitions.
     pub partitions: u32,
-    /// Replicas of its first partition.
+    /// The number of replicas of the first partition.
     pub replication_factor: u16,
-    /// It has few only for want of nodes, and gets more as soon as there are enough.
+    /// The replication factor is low only for lack of nodes, and is raised as soon as there are enough.
     pub wants_copies: bool,
     /// Settings that differ from the defaults, by Kafka's key.
     pub configs: BTreeMap<String, String>,
-    /// What they mean: read when they change, because every batch asks for them.
+    /// The parsed `configs`, cached because every batch needs them.
     settings: SettingsInForce,
-    /// The log has some of them only as changes of consumer groups.
+    /// The log has some of `configs` only in the form of consumer group changes.
     pub(super) has_group_changes: bool,
-    /// Where its partitions are.
+    /// The placement of the partitions' replicas.
     pub places: Places,
 }
 
 impl Topic {
-    /// Its partitions by index.
+    /// Returns the ids of the topic's partitions, in index order.
     pub fn partition_ids(&self) -> impl Iterator<Item = PartitionId> + use<> {
         let id = self.id;
         (0..self.partitions).map(move |index| PartitionId::new(id, PartitionIndex(index)))
     }
 
-    /// Whether it is the broker's own: clients may read it, and nothing more.
+    /// Returns whether this is an internal topic, which clients may only read.
     pub fn is_internal(&self) -> bool {
         is_internal(&self.name)
     }
 
-    /// What its settings mean.
+    /// Returns the parsed settings that apply to records.
     pub const fn settings(&self) -> TopicSettings {
         self.settings.records
     }
 
-    /// What all of its settings mean.
+    /// Returns all parsed settings.
     pub const fn settings_in_force(&self) -> SettingsInForce {
         self.settings
     }
 
-    /// Copies that have to have a record before a producer with acks=all is told (`min.insync.replicas`).
+    /// Returns the number of replicas that must have a record before it is acknowledged with acks=all (`min.insync.replicas`).
     pub const fn min_insync_replicas(&self) -> u32 {
         self.settings.min_insync_replicas
     }
 
-    /// Why it takes no records with acks=all, whichever nodes are there: more copies have to be in sync than it has. For people.
+    /// Returns a message for users if the topic can never accept records with acks=all, because it requires more in-sync replicas than it
+    /// has replicas.
     pub fn in_sync_problem(&self) -> Option<String> {
         let (needed, copies) = (self.min_insync_replicas(), u32::from(self.replication_factor));
         let name = &self.name;
@@ -84,19 +85,19 @@ impl Topic {
             format!(
                 "topic {name:?} takes no records with acks=all: its min.insync.replicas is {needed}, and it has {copies} {}; lower it \
                  with `ringmain topic alter {name} --set min.insync.replicas={}`",
-                agreeing(copies, "copy", "copies"),
-                // As many have them in any case.
+                agreeing(copies, "replica", "replicas"),
+                // Suggest a majority, which is required in any case.
                 copies / 2 + 1
             )
         })
     }
 
-    /// Largest batch it takes, in bytes (`max.message.bytes`).
+    /// Returns the maximum batch size in bytes (`max.message.bytes`).
     pub const fn batch_bytes_max(&self) -> u32 {
         self.settings.records.max_message_bytes
     }
 
-    /// As [`Catalog::copies`].
+    /// See [`Catalog::copies`].
     pub fn copies(&self, index: PartitionIndex) -> Vec<NodeId> {
         self.places.copies(index)
     }
@@ -108,14 +109,14 @@ impl Topic {
     }
 }
 
-/// What a change means for partitions.
+/// The effect of a change on partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionChanges {
-    /// Come into being.
+    /// The partitions that were created.
     pub created: Vec<PartitionId>,
-    /// Are gone.
+    /// The partitions that were removed.
     pub removed: Vec<PartitionId>,
-    /// Are on their way, have got on, or have arrived.
+    /// The partitions whose reassignment has started, progressed or completed.
     pub moved: Vec<PartitionId>,
 }
 
@@ -124,38 +125,38 @@ pub struct PartitionChanges {
 pub struct Catalog {
     pub(super) topics: BTreeMap<TopicId, Topic>,
     names: BTreeMap<String, TopicId>,
-    /// The last ones that were deleted since there are transactions, oldest first.
+    /// The most recently deleted topics, oldest first. Only recorded once the cluster supports transactions.
     deleted: VecDeque<TopicId>,
     producer_next: i64,
     cluster: Option<[u8; 16]>,
-    /// By node.
+    /// Sorted by node.
     pub(super) members: Vec<ReplicaId>,
     pub(super) layout: Layout,
     users: Users,
     permissions: Permissions,
     quotas: Quotas,
     auth: AuthSettings,
-    /// The highest of what was applied.
+    /// The highest level of all applied changes.
     level: Level,
 }
 
 impl Catalog {
-    /// A topic by its name.
+    /// Looks up a topic by name.
     pub fn by_name(&self, name: &str) -> Option<&Topic> {
         self.topics.get(self.names.get(name)?)
     }
 
-    /// A topic by its id.
+    /// Looks up a topic by id.
     pub fn by_id(&self, id: TopicId) -> Option<&Topic> {
         self.topics.get(&id)
     }
 
-    /// Whether a topic is known to be gone, and not only unknown.
+    /// Returns whether a topic is known to have been deleted, as opposed to being unknown.
     pub fn was_deleted(&self, id: TopicId) -> bool {
         self.deleted.contains(&id)
     }
 
-    /// A partition as people know it: by the name of its topic, where there is one.
+    /// Returns a partition's display name, which uses the topic name if it is known.
     pub fn name_of(&self, partition: PartitionId) -> String {
         match self.by_id(partition.topic) {
             Some(topic) => format!("{}/{}", topic.name, partition.index),
@@ -164,74 +165,74 @@ impl Catalog {
         }
     }
 
-    /// The topic of a partition that exists.
+    /// Returns the topic of a partition, if the partition exists.
     pub fn topic_of(&self, partition: PartitionId) -> Option<&Topic> {
         self.by_id(partition.topic).filter(|topic| partition.index.get() < topic.partitions)
     }
 
-    /// All topics by name.
+    /// Returns all topics in name order.
     pub fn topics(&self) -> impl Iterator<Item = &Topic> {
         self.names.values().filter_map(|id| self.topics.get(id))
     }
 
-    /// The same from a name on.
+    /// Returns the topics in name order, starting at the bound `name`.
     pub(super) fn topics_from(&self, name: Bound<&str>) -> impl Iterator<Item = &Topic> {
         let names = self.names.range::<str, _>((name, Bound::Unbounded));
         names.filter_map(|(_, id)| self.topics.get(id))
     }
 
-    /// The names of topics behind that one, in their order.
+    /// Returns the topic names after `name`, in order.
     pub fn names_after(&self, name: Option<&str>) -> impl Iterator<Item = &String> {
         let after = name.map_or(Bound::Unbounded, Bound::Excluded);
         self.names.range::<str, _>((after, Bound::Unbounded)).map(|(name, _)| name)
     }
 
-    /// The cluster that this is the metadata of; none of a node that never had a peer.
+    /// Returns the cluster id, or `None` on a node that has never had a peer.
     pub fn cluster(&self) -> Option<[u8; 16]> {
         self.cluster
     }
 
-    /// Its nodes, with the copies that they have now.
+    /// Returns the nodes of the cluster, with their current replica ids.
     pub fn members(&self) -> &[ReplicaId] {
         &self.members
     }
 
-    /// Where they are, and what is moving.
+    /// Returns the placement of nodes and the ongoing reassignments.
     pub const fn layout(&self) -> &Layout {
         &self.layout
     }
 
-    /// Who can log in.
+    /// Returns the users that can authenticate.
     pub fn users(&self) -> &Users {
         &self.users
     }
 
-    /// Who may do what.
+    /// Returns the ACLs.
     pub fn permissions(&self) -> &Permissions {
         &self.permissions
     }
 
-    /// Whether clients have to log in.
+    /// Returns the nodes' authentication settings.
     pub const fn auth(&self) -> &AuthSettings {
         &self.auth
     }
 
-    /// Who may take how much.
+    /// Returns the client quotas.
     pub fn quotas(&self) -> &Quotas {
         &self.quotas
     }
 
-    /// The lowest level that a node has to read to know all that was decided.
+    /// Returns the lowest level that a node must support to read all decided changes.
     pub fn level(&self) -> Level {
         self.level
     }
 
-    /// The first producer id that has not been handed out.
+    /// Returns the first producer id that has not been allocated.
     pub fn producer_next(&self) -> ProducerId {
         ProducerId(self.producer_next)
     }
 
-    /// Applies a decided change. Changes to a topic that is gone mean nothing.
+    /// Applies a decided change. Changes to a deleted topic are ignored.
     pub fn apply(&mut self, change: &Change) -> PartitionChanges {
         let mut changes = PartitionChanges::default();
         self.level = self.level.max(change.level());
@@ -382,7 +383,7 @@ mod tests {
         };
         assert_eq!(problem("3"), None);
         let told = problem("4").unwrap();
-        assert!(told.contains("min.insync.replicas is 4, and it has 3 copies; "), "{told}");
+        assert!(told.contains("min.insync.replicas is 4, and it has 3 replicas; "), "{told}");
         assert!(told.ends_with("`ringmain topic alter payments --set min.insync.replicas=2`"), "{told}");
     }
 

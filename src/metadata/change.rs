@@ -1,4 +1,4 @@
-//! Changes of metadata, as the metadata log holds them.
+//! Metadata changes and their encoding in the metadata log.
 
 use ringmain_access::internal_topics::TRANSACTIONS_TOPIC;
 use ringmain_access::permissions::AlterAcls;
@@ -21,80 +21,80 @@ use super::layout::LayoutChange;
 use super::layout::availability::UNAVAILABLE;
 use super::level::Level;
 
-/// One decided change.
+/// A metadata change that the controller has decided on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// A topic comes into being.
+    /// Creates a topic.
     CreateTopic {
-        /// Its id.
+        /// The topic's id.
         id: TopicId,
-        /// Its name.
+        /// The topic's name.
         name: String,
-        /// Partitions.
+        /// The number of partitions.
         partitions: u32,
-        /// Replicas a partition.
+        /// The number of replicas per partition.
         replication_factor: u16,
         /// Settings that differ from the defaults.
         configs: Vec<ConfigEntry>,
     },
-    /// Its settings become these.
+    /// Replaces a topic's settings.
     AlterTopic {
         /// The topic.
         id: TopicId,
         /// All settings that differ from the defaults.
         configs: Vec<ConfigEntry>,
     },
-    /// Settings of consumer groups become these; all others stay as they are.
+    /// Sets the given consumer group settings and leaves all others unchanged.
     AlterGroups {
-        /// Under the keys that the topic of the groups has for them. One without a value is as in all groups again.
+        /// The settings, under their keys in the offsets topic. An empty value resets a setting to the default for all groups.
         configs: Vec<ConfigEntry>,
-        /// [`Level::GROUPS`] where all nodes read records of that kind, else [`Level::FIRST`].
+        /// [`Level::GROUPS`] if all nodes can read this kind of record, otherwise [`Level::FIRST`].
         level: Level,
     },
-    /// A user is like that from now on.
+    /// Creates, replaces or deletes a user.
     SetUser {
-        /// Its name.
+        /// The user's name.
         name: String,
-        /// All of it; one that [is gone](User::is_gone) is none any more.
+        /// The user's complete state. A user that [is gone](User::is_gone) is deleted.
         user: User,
         /// The [secret](ringmain_access::users::Users) that goes with it.
         secret: Secret,
     },
-    /// Permissions are like that from now on.
+    /// Changes ACLs.
     AlterAcls(AlterAcls),
-    /// Quotas of somebody are like that from now on.
+    /// Changes the quotas of an entity.
     AlterQuota(AlterQuota),
-    /// Nodes or the places of partitions change.
+    /// Changes the nodes or the placement of partitions.
     Layout(LayoutChange),
-    /// It has that many partitions from now on.
+    /// Increases a topic's number of partitions.
     AddPartitions {
         /// The topic.
         id: TopicId,
-        /// Partitions.
+        /// The new total number of partitions.
         partitions: u32,
     },
-    /// It is gone, and its id for ever.
+    /// Deletes a topic. Its id is never reused.
     DeleteTopic {
         /// The topic.
         id: TopicId,
     },
-    /// Producer ids below this one have been handed out.
+    /// Allocates all producer ids below `next`.
     ProducerIds {
-        /// The next one.
+        /// The first unallocated producer id.
         next: ProducerId,
     },
-    /// These nodes are the cluster from now on.
+    /// Sets the members of the cluster.
     Members {
-        /// Names the cluster for ever.
+        /// The permanent id of the cluster.
         cluster: [u8; 16],
-        /// Topics without a place are where this node is.
+        /// The node that holds the topics without an explicit placement.
         founder: NodeId,
-        /// The nodes, each with the copy that its disk holds.
+        /// The nodes, each with the id of the replica on its disk.
         members: Vec<ReplicaId>,
     },
 }
 
-/// A change as records of form 1 hold it. An archived enum is as large as its largest variant, so this one never changes.
+/// A change as stored in records of format 1. An archived enum is as large as its largest variant, so this type must never change.
 #[derive(Archive, Serialize, Deserialize)]
 enum TopicChange {
     CreateTopic {
@@ -120,7 +120,7 @@ enum TopicChange {
     },
 }
 
-/// The members as records of form 2 hold them.
+/// The members as stored in records of format 2.
 #[derive(Archive, Serialize, Deserialize)]
 struct MembersChange {
     cluster: [u8; 16],
@@ -143,15 +143,15 @@ struct UserChange {
     secret: Vec<u8>,
 }
 
-/// In form 1 this stands for no topic: what it is to have belongs to consumer groups. Releases that do not know that pass it over.
+/// A reserved topic id: in format 1, its settings are those of consumer groups. Releases that do not know the id ignore the record.
 const OF_GROUPS: TopicId = TopicId([0xfe; 16]);
 
-/// First byte of a change in the metadata log: of a topic or of producer ids,
+/// The first byte of a record in the metadata log is its format. Format 1 holds changes to topics and producer ids.
 const FORM_TOPICS: u8 = 1;
-/// of the members of a cluster,
+/// Format 2 holds the members of the cluster.
 const FORM_MEMBERS: u8 = 2;
-/// and of all that came later: its kind and the version of that follow, each a byte, then a struct of its own. A kind that has to say more
-/// gets a new version with a new struct, and both belong to a new [`Level`].
+/// Format 3 holds all later changes: a kind byte, a version byte, then a struct specific to both. To extend a kind, add a new version with
+/// a new struct, both under a new [`Level`].
 const FORM_KINDS: u8 = 3;
 
 const KIND_GROUPS: u8 = 1;
@@ -159,28 +159,28 @@ const KIND_USER: u8 = 2;
 const KIND_ACLS: u8 = 3;
 const KIND_QUOTA: u8 = 4;
 const KIND_LAYOUT: u8 = 5;
-/// The topic of transactional ids comes into being. It is said as in form 1, but so that releases without transactions do not read on.
+/// The creation of the transactions topic. Encoded as in format 1, under a kind at which releases without transactions stop reading.
 const KIND_TRANSACTIONS: u8 = 6;
-/// The `--auth` of each node. Encoded as in form 1, behind a kind that releases which would not enforce it refuse.
+/// The `--auth` of each node. Encoded as in format 1, under a kind that is rejected by releases that would not enforce it.
 const KIND_AUTH: u8 = 7;
-/// The nodes that new partitions avoid. Encoded as in form 1, behind a kind that releases which would not avoid them refuse.
+/// The nodes that new partitions avoid. Encoded as in format 1, under a kind that is rejected by releases that would not avoid them.
 const KIND_UNAVAILABLE: u8 = 8;
-/// A topic with an empty `cleanup.policy`. Encoded as in form 1, behind a kind that releases which would delete its records refuse.
+/// A topic with an empty `cleanup.policy`. Encoded as in format 1, under a kind that is rejected by releases that would delete its records.
 const KIND_EMPTY_POLICY: u8 = 9;
 
 /// A record of the metadata log that this release cannot read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnreadableChange {
-    /// Of a form that a later release has.
+    /// The record has a format from a later release.
     Form(u8),
-    /// Of a kind, or a version of it, that a later release has.
+    /// The record has a kind, or a version of a kind, from a later release.
     Kind {
-        /// Its number.
+        /// The number of the kind.
         kind: u8,
-        /// Its version.
+        /// The version of the kind.
         version: u8,
     },
-    /// Not a change.
+    /// The record is not a valid change.
     Malformed,
 }
 
@@ -204,7 +204,7 @@ impl core::fmt::Display for UnreadableChange {
 impl core::error::Error for UnreadableChange {}
 
 impl Change {
-    /// The lowest level of the metadata log that has such a record.
+    /// Returns the lowest level of the metadata log that supports this record.
     pub fn level(&self) -> Level {
         match self {
             Self::AlterGroups { level, .. } => *level,
@@ -228,7 +228,7 @@ impl Change {
         }
     }
 
-    /// As a record's value.
+    /// Encodes the change as a record value.
     pub fn encode(&self) -> Vec<u8> {
         match self.clone() {
             Self::AlterTopic { id, configs } if has_empty_policy(&configs) => record(
@@ -297,7 +297,7 @@ impl Change {
     /// The inverse of [`encode`](Self::encode).
     ///
     /// # Errors
-    /// When the value is not one that this release knows.
+    /// Returns an error if the value is malformed or comes from a later release.
     pub fn decode(value: &[u8]) -> Result<Self, UnreadableChange> {
         let malformed = |_: ArchiveError| UnreadableChange::Malformed;
         match value {
@@ -336,7 +336,7 @@ impl Change {
     }
 }
 
-/// A record's value: what says how to read it, and the body.
+/// Builds a record value from the header bytes that identify its format and the body.
 fn record(head: &[u8], body: Result<AlignedVec, ArchiveError>) -> Vec<u8> {
     let body = body.expect("a change is plain data and memory is there");
     [head, &body].concat()

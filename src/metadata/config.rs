@@ -1,4 +1,4 @@
-//! Topic settings under Kafka's own keys: which have an effect, what they take, and what they mean to the data path.
+//! Topic settings under Kafka's keys: which ones have an effect, which values they accept, and how they configure the data path.
 
 mod differences;
 mod known_keys;
@@ -16,86 +16,86 @@ pub use differences::difference;
 use known_keys::{Expected, LONG_MAX, SETTINGS, Setting, WITHOUT_EFFECT};
 use nearest::nearest;
 
-/// Default of `max.message.bytes`, Kafka's own.
+/// The default of `max.message.bytes`, as in Kafka.
 pub const MAX_MESSAGE_BYTES_DEFAULT: u32 = 1_048_588;
 
-/// Largest batch, whatever `max.message.bytes` says: what one log entry takes.
+/// The maximum batch size regardless of `max.message.bytes`: the capacity of one log entry.
 pub const MAX_MESSAGE_BYTES_LIMIT: u32 = 16 * 1024 * 1024;
 
-/// Smallest `segment.bytes`: smaller files would cost more in names and syncs than their records.
+/// The minimum `segment.bytes`. Smaller files would cost more in directory entries and syncs than their records do.
 pub const SEGMENT_BYTES_MIN: u64 = 1024 * 1024;
 
-/// Longest key that a message repeats, or that is compared with the known ones: a key can be as long as a request.
+/// The maximum length of a key that is quoted in a message or compared with the known keys. A key can be as long as a request.
 const KEY_BYTES_TOLD_MAX: usize = 64;
 
-/// What all settings of a topic mean. Defaults are Kafka's own.
+/// The parsed settings of a topic. The defaults are Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SettingsInForce {
-    /// To its records on each node.
+    /// The settings that apply to the topic's records on each node.
     pub records: TopicSettings,
-    /// Copies that have to have a record before a producer with acks=all is told (`min.insync.replicas`); more than half of them
-    /// in any case.
+    /// The number of replicas that must have a record before it is acknowledged with acks=all (`min.insync.replicas`). A majority is
+    /// required in any case.
     pub min_insync_replicas: u32,
-    /// What becomes of old records (`cleanup.policy`).
+    /// How old records are cleaned up (`cleanup.policy`).
     pub cleanup: Cleanup,
-    /// How they are compacted, if they are (`min.compaction.lag.ms`, `max.compaction.lag.ms`, `min.cleanable.dirty.ratio`,
+    /// The limits for compaction, if it is enabled (`min.compaction.lag.ms`, `max.compaction.lag.ms`, `min.cleanable.dirty.ratio`,
     /// `delete.retention.ms`).
     pub compaction: CompactionLimits,
-    /// `cleanup.policy` is the empty list: nothing is deleted or compacted, whatever `cleanup` and the retention say.
+    /// `cleanup.policy` is the empty list: nothing is deleted or compacted, regardless of `cleanup` and the retention limits.
     pub keeps_everything: bool,
 }
 
-/// What becomes of old records (`cleanup.policy`).
+/// How old records are cleaned up (`cleanup.policy`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cleanup {
-    /// They go by age and size.
+    /// Records are deleted by age and size.
     Delete,
-    /// Those go that a later one of the same key replaces.
+    /// Records are removed once a later record has the same key.
     Compact,
-    /// Both.
+    /// Records are both deleted and compacted.
     Both,
 }
 
-/// What a topic's settings mean to its records on each node.
+/// The settings that apply to a topic's records on each node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopicSettings {
     /// Largest batch, in bytes (`max.message.bytes`).
     pub max_message_bytes: u32,
-    /// Age in milliseconds at which records may go (`retention.ms`); `None` keeps them for ever.
+    /// Age in milliseconds at which records may be deleted (`retention.ms`); `None` keeps them forever.
     pub retention_ms: Option<u64>,
-    /// Bytes of a partition beyond which its oldest records may go (`retention.bytes`); `None` is no limit.
+    /// Partition size in bytes above which the oldest records may be deleted (`retention.bytes`); `None` means no limit.
     pub retention_bytes: Option<u64>,
     /// Bytes at which a segment is sealed (`segment.bytes`).
     pub segment_bytes: u64,
     /// Age in milliseconds at which a segment is sealed (`segment.ms`).
     pub segment_ms: u64,
-    /// Whose clock gives records their time (`message.timestamp.type`).
+    /// Whether the producer or the broker sets record timestamps (`message.timestamp.type`).
     pub timestamp_type: TimestampType,
-    /// Milliseconds by which the time of a record may be ahead of the broker's clock (`message.timestamp.after.max.ms`).
+    /// Milliseconds by which a record's timestamp may be ahead of the broker's clock (`message.timestamp.after.max.ms`).
     pub timestamp_after_max_ms: u64,
-    /// Milliseconds by which it may be behind (`message.timestamp.before.max.ms`).
+    /// Milliseconds by which a record's timestamp may be behind the broker's clock (`message.timestamp.before.max.ms`).
     pub timestamp_before_max_ms: u64,
-    /// So many records are synced (`flush.messages`).
+    /// The number of records after which they are synced (`flush.messages`).
     pub flush_messages: u64,
     /// Milliseconds after which records are synced (`flush.ms`).
     pub flush_ms: u64,
 }
 
-/// Kafka's name for the number of copies that have to be in sync.
+/// Kafka's key for the minimum number of in-sync replicas.
 pub const IN_SYNC_MIN: &str = "min.insync.replicas";
-/// A key that Kafka takes and lists only for topics that have set it.
+/// A key that Kafka accepts, but lists only for topics that have set it.
 pub const INTERNAL_SEGMENT_BYTES: &str = "internal.segment.bytes";
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const DIRTY_RATIO: &str = "min.cleanable.dirty.ratio";
-/// Kafka's names for how long compaction leaves records alone, and when it takes them at the latest.
+/// Kafka's keys for the minimum and maximum age at which records are compacted.
 const LAG_MIN: &str = "min.compaction.lag.ms";
 const LAG_MAX: &str = "max.compaction.lag.ms";
-/// The value of `flush.messages` and `flush.ms` that says nothing.
+/// The value of `flush.messages` and `flush.ms` that means unset.
 const FLUSH_UNSET: u64 = i64::MAX.unsigned_abs();
-/// The value of the limits for times of records that allows all of them.
+/// The value of the timestamp limits that allows any timestamp.
 pub(crate) const TIME_UNLIMITED: u64 = i64::MAX.unsigned_abs();
-/// What `flush.ms` is taken for where only `flush.messages` is set: few records do not wait for ever.
+/// The `flush.ms` assumed if only `flush.messages` is set, so that a few records do not stay unsynced forever.
 const FLUSH_MS_WITH_MESSAGES: u64 = 1_000;
 
 impl Default for TopicSettings {
@@ -128,20 +128,20 @@ impl Default for SettingsInForce {
 }
 
 impl SettingsInForce {
-    /// The meaning of settings by Kafka's key. Each was [checked](check) before it was decided; one that this version
-    /// cannot read is another version's, and counts as not set.
+    /// Parses settings given by Kafka's keys. Each was [checked](check) before it was decided, so one that cannot be parsed comes from
+    /// another version and counts as unset.
     pub fn of(configs: &BTreeMap<String, String>) -> Self {
         let mut settings = Self::default();
         for (key, value) in configs {
             if let Some(known) = find(key) {
-                // What cannot be read changes nothing.
+                // A value that cannot be parsed is ignored.
                 let _ = (known.read)(&mut settings, &normalized(key, value));
             }
         }
         settings
     }
 
-    /// How partitions of the topic are kept.
+    /// Returns the storage limits for the topic's partitions.
     #[must_use]
     pub fn limits(&self) -> PartitionLimits {
         let deletes = self.cleanup != Cleanup::Compact && !self.keeps_everything;
@@ -156,28 +156,28 @@ impl SettingsInForce {
         }
     }
 
-    /// Whether a later record of the same key replaces one: then each needs a key.
+    /// Returns whether the topic is compacted, in which case every record needs a key.
     #[must_use]
     pub const fn is_compacted(&self) -> bool {
         matches!(self.cleanup, Cleanup::Compact | Cleanup::Both)
     }
 
-    /// Within how many milliseconds a value is gone whose key was deleted or has another one since; the time that compaction takes comes
-    /// on top. `None` where nothing limits that.
+    /// Returns the maximum time in milliseconds until a deleted or overwritten value is removed, not counting the duration of the
+    /// compaction itself. `None` if there is no bound.
     #[must_use]
     pub fn replaced_gone_within_ms(&self) -> Option<u64> {
         let CompactionLimits { lag_ms, lag_max_ms, dirty_parts, .. } = self.compaction;
         let segment_ms = self.records.segment_ms;
         let compactable_ms = segment_ms.min(lag_max_ms).saturating_add(lag_ms);
-        // Else it waits until enough is new.
+        // With a nonzero dirty ratio, compaction waits until enough of the partition is new.
         let compacted_ms = if dirty_parts == 0 { compactable_ms } else { compactable_ms.max(lag_max_ms) };
-        // A segment goes by age with its newest record.
+        // Retention deletes a segment once its newest record is old enough.
         let deleted_ms = self.limits().retention_ms.map(|age_ms| age_ms.saturating_add(segment_ms));
         let within_ms = compacted_ms.min(deleted_ms.unwrap_or(u64::MAX));
         Some(within_ms).filter(|&within_ms| self.is_compacted() && within_ms < LONG_MAX)
     }
 
-    /// The same for people; `None` where nothing is compacted.
+    /// Describes for users when overwritten values are removed. `None` if the topic is not compacted.
     #[must_use]
     pub fn replaced(&self) -> Option<String> {
         let words = || match self.replaced_gone_within_ms() {
@@ -190,7 +190,7 @@ impl SettingsInForce {
         self.is_compacted().then(words)
     }
 
-    /// What an acknowledgement means, for people, where partitions have several copies or one.
+    /// Describes for users what an acknowledgement guarantees, for replicated or unreplicated partitions.
     #[must_use]
     pub fn durability(&self, is_replicated: bool) -> String {
         let Some(FlushBound { records, within_ns }) = self.limits().flush_of(is_replicated) else {
@@ -201,7 +201,7 @@ impl SettingsInForce {
         format!("written before acknowledged, a loss of power takes {records} records of the last {ms} ms")
     }
 
-    /// Every setting that has an effect, by Kafka's key, with the value that is in force.
+    /// Returns every setting that has an effect, by Kafka's key, with its effective value.
     pub fn values(&self) -> impl Iterator<Item = (&'static str, String)> {
         SETTINGS.iter().map(|setting| (setting.key, (setting.show)(self)))
     }
@@ -213,8 +213,8 @@ impl TopicSettings {
         SettingsInForce::of(configs).records
     }
 
-    /// What of acknowledged records may wait for a sync; `None`: nothing, which is the default. Kafka's default is to wait
-    /// for ever.
+    /// Returns the bound on acknowledged but unsynced records. `None`, the default, means that records are synced before they are
+    /// acknowledged. Kafka's default is no bound at all.
     #[must_use]
     pub fn flush(&self) -> Option<FlushBound> {
         let Self { flush_messages, flush_ms, .. } = *self;
@@ -226,10 +226,10 @@ impl TopicSettings {
     }
 }
 
-/// Whether a setting is taken.
+/// Validates a setting.
 ///
 /// # Errors
-/// The reason and behind a semicolon the remedy, for people: an unknown key, or a value that Kafka refuses too.
+/// Returns a message for users, as "reason; remedy", if the key is unknown or the value is one that Kafka also rejects.
 pub fn check(entry: &ConfigEntry) -> Result<(), String> {
     let (key, value) = (entry.key.as_str(), &*normalized(&entry.key, &entry.value));
     let checked = if let Some(setting) = find(key) {
@@ -242,8 +242,8 @@ pub fn check(entry: &ConfigEntry) -> Result<(), String> {
     checked.map_err(|Expected(expected)| format!("{key} is {expected}, not {:?}", shortened(value)))
 }
 
-/// A value as it is stored. Kafka also takes white space around values, and Java's other ways to write numbers, which earlier releases
-/// of this broker would take for an unset value.
+/// Normalizes a value for storage. Kafka also accepts surrounding whitespace and Java's other number notations, which earlier releases of
+/// this broker would treat as unset.
 pub fn normalized<'a>(key: &str, value: &'a str) -> Cow<'a, str> {
     let value = value.trim_matches(|character| character <= ' ');
     if key == DIRTY_RATIO {
@@ -253,15 +253,16 @@ pub fn normalized<'a>(key: &str, value: &'a str) -> Cow<'a, str> {
     value.parse::<i64>().map_or(value.into(), |number| number.to_string().into())
 }
 
-/// Whether these settings have an empty `cleanup.policy`. Releases before metadata level 6 would take that for unset, and delete records.
+/// Returns whether these settings have an empty `cleanup.policy`. Releases before metadata level 6 would treat that as unset and delete
+/// records.
 pub(super) fn has_empty_policy(configs: &[ConfigEntry]) -> bool {
     configs.iter().any(|entry| entry.key == CLEANUP_POLICY && entry.value.is_empty())
 }
 
-/// Whether settings that were each checked go together.
+/// Checks that individually valid settings are consistent with each other.
 ///
 /// # Errors
-/// The reason and behind a semicolon the remedy, for people.
+/// Returns a message for users, as "reason; remedy".
 pub fn check_together(configs: &BTreeMap<String, String>) -> Result<(), String> {
     let CompactionLimits { lag_ms, lag_max_ms, .. } = SettingsInForce::of(configs).compaction;
     if lag_ms <= lag_max_ms {
@@ -270,7 +271,7 @@ pub fn check_together(configs: &BTreeMap<String, String>) -> Result<(), String> 
     Err(format!("{LAG_MIN}={lag_ms} is more than {LAG_MAX}={lag_max_ms}; use {lag_max_ms} at most"))
 }
 
-/// In the largest unit that gives a whole number.
+/// Formats a duration in the largest unit that gives a whole number.
 fn length_of_time(ms: u64) -> String {
     let units = [(86_400_000, "day"), (3_600_000, "hour"), (60_000, "minute"), (1_000, "second")];
     let (count, unit) = units
@@ -280,15 +281,15 @@ fn length_of_time(ms: u64) -> String {
     format!("{count} {unit}{}", if count == 1 { "" } else { "s" })
 }
 
-/// Whether a setting can be put back to its default.
+/// Checks that `key` names a setting, so that it can be reset to its default.
 ///
 /// # Errors
-/// As those of [`check`] for the key.
+/// Returns the error of [`check`] for an unknown key.
 pub fn check_key(key: &str) -> Result<(), String> {
     if keys().any(|known| known == key) { Ok(()) } else { Err(unknown(key)) }
 }
 
-/// All that Kafka has.
+/// Returns the keys of all of Kafka's topic settings.
 fn keys() -> impl Iterator<Item = &'static str> {
     let without_effect = WITHOUT_EFFECT.iter().map(|setting| setting.key);
     SETTINGS.iter().map(|setting| setting.key).chain(without_effect)

@@ -1,7 +1,7 @@
-//! Decides on topics and producer ids. Lives on shard 0; view: cluster.
+//! The controller, which decides on metadata changes such as topics and producer ids. Runs on shard 0; view: cluster.
 //!
-//! One command at a time: checked against the catalog, logged, durable, applied on every shard, answered. So a crash at
-//! any step leaves a change either wholly made or not made at all.
+//! Commands are processed one at a time: validated against the catalog, logged, made durable, applied on every shard, and responded to. So
+//! after a crash at any step, a change is either fully applied or not applied at all.
 
 mod settings;
 
@@ -29,52 +29,52 @@ use super::level::Level;
 use super::{permissions, quotas, users};
 use crate::offsets_topic::offsets_topic;
 
-/// Longest topic name, Kafka's own.
+/// The maximum length of a topic name, as in Kafka.
 pub const NAME_BYTES_MAX: usize = 249;
-/// Most partitions of one topic.
+/// The maximum number of partitions of a topic.
 pub const PARTITIONS_MAX: u32 = 100_000;
 
-/// Replicas a partition where nobody says how many and there are as many nodes.
+/// The default replication factor, if the cluster has that many nodes.
 pub const REPLICATION_FACTOR_DEFAULT: u16 = 3;
 
-/// Nodes that new copies may go to.
+/// Returns the number of nodes that can take new replicas.
 pub(crate) fn nodes(catalog: &Catalog) -> u16 {
     u16::try_from(catalog.staying().count()).unwrap_or(u16::MAX).max(1)
 }
 
-/// Replicas a partition of a topic that is created now without a word about them.
+/// Returns the replication factor of a topic that is created now without specifying one.
 pub fn replicas_by_default(catalog: &Catalog) -> u16 {
     nodes(catalog).min(REPLICATION_FACTOR_DEFAULT)
 }
 
-/// Something to decide on.
+/// A request for the controller to decide on.
 #[derive(Clone, Debug)]
 pub enum Command {
     /// Create a topic.
     Create(CreateTopic),
-    /// Change its settings.
+    /// Change a topic's settings.
     Alter(AlterTopic),
-    /// Raise its partitions.
+    /// Increase a topic's number of partitions.
     AddPartitions(AddPartitions),
-    /// Delete it.
+    /// Delete a topic.
     Delete(DeleteTopic),
-    /// Set a block of producer ids aside for a shard.
+    /// Reserve a block of producer ids for a shard.
     ProducerIds {
-        /// How many.
+        /// The number of ids.
         count: u32,
     },
     /// Change a user.
     AlterUser(AlterUser),
-    /// Change permissions.
+    /// Change ACLs.
     AlterAcls(AlterAcls),
     /// Change quotas.
     AlterQuota(AlterQuota),
-    /// Change nodes, or the places of partitions.
+    /// Change the nodes or the placement of partitions.
     Layout(LayoutChange),
 }
 
 impl Command {
-    /// Whether asking twice does the same as asking once, and gives the same answer.
+    /// Returns whether the command is idempotent: repeating it has the same effect and gives the same response.
     pub fn is_repeatable(&self) -> bool {
         match self {
             Self::Alter(_)
@@ -88,7 +88,7 @@ impl Command {
         }
     }
 
-    /// Why no client may ask for it.
+    /// Returns an error if clients must not issue this command because it changes an internal topic.
     pub fn refuse_to_clients(&self) -> Option<Refusal> {
         let name = match self {
             Self::Create(create) => &create.name,
@@ -112,91 +112,91 @@ impl Command {
 /// A topic to be created.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CreateTopic {
-    /// Its name: 1 to 249 of `a-z A-Z 0-9 . _ -`.
+    /// The topic's name: 1 to 249 characters from `a-z A-Z 0-9 . _ -`.
     pub name: String,
-    /// Partitions.
+    /// The number of partitions.
     pub partitions: u32,
-    /// Replicas a partition; 0 for as many as there are nodes, and at most [`REPLICATION_FACTOR_DEFAULT`].
+    /// The number of replicas per partition. 0 means the number of nodes, up to [`REPLICATION_FACTOR_DEFAULT`].
     pub replication_factor: u16,
     /// Settings that differ from the defaults.
     pub configs: Vec<ConfigEntry>,
-    /// Only say whether it would be created.
+    /// Only validate the request, without creating the topic.
     pub validate_only: bool,
 }
 
 /// Settings of a topic to be changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AlterTopic {
-    /// Its name.
+    /// The topic's name.
     pub name: String,
-    /// To be set.
+    /// The settings to set.
     pub set: Vec<ConfigEntry>,
-    /// Keys to be put back to their defaults.
+    /// The keys to reset to their defaults.
     pub unset: Vec<String>,
-    /// Lists that are to have other values.
+    /// Changes to list-valued settings.
     pub lists: Vec<ListChange>,
-    /// Settings that are not named go back to their defaults.
+    /// Whether settings that are not named are reset to their defaults.
     pub replaces_all: bool,
 }
 
-/// A topic that is to have more partitions.
+/// A request to increase a topic's number of partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AddPartitions {
-    /// Its name.
+    /// The topic's name.
     pub name: String,
-    /// How many it shall have.
+    /// The new total number of partitions.
     pub partitions: u32,
 }
 
 /// A topic to be deleted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeleteTopic {
-    /// Its name.
+    /// The topic's name.
     pub name: String,
-    /// Its id, where whoever asks means that one and no other: the name may be that of another topic by now.
+    /// The expected topic id, if only that topic may be deleted: the name may belong to a different topic by now.
     pub id: Option<TopicId>,
 }
 
-/// What was decided, or why nothing was.
+/// The outcome of a command.
 pub type Decision = Result<Decided, Refusal>;
 
-/// What was decided.
+/// The result of a successful command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decided {
-    /// The topic is now as asked for; or would be, if asked only to validate.
+    /// The topic is now as requested, or would be if the request only validates.
     Topic(TopicId),
-    /// The topic is gone.
+    /// The topic has been deleted.
     Deleted(TopicId),
-    /// These producer ids are the asker's.
+    /// These producer ids now belong to the requester.
     ProducerIds(Range<i64>),
-    /// Nothing stands in the way.
+    /// The command is valid and has no other result.
     Valid,
 }
 
-/// Why nothing was decided.
+/// The reason why a command was rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// What each protocol has a code for.
+    /// The reason, which each protocol maps to an error code.
     pub reason: Reason,
     /// What was wrong, which input, and what to do about it.
     pub message: String,
 }
 
-/// Who asked.
+/// The source of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin {
-    /// The shard.
+    /// The requesting shard.
     pub shard: ShardId,
-    /// Its request.
+    /// The request's number on that shard.
     pub request: RequestNumber,
 }
 
-/// What the controller wants done next.
+/// The next action that the controller requests.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Put this into the metadata log, and say when it is durable.
+    /// Append this change to the metadata log and report when it is durable.
     Log(Change),
-    /// Answer.
+    /// Send this decision to the requester.
     Answer(Origin, Decision),
 }
 
@@ -207,16 +207,16 @@ pub struct Controller {
     current: Option<Current>,
     seed: u64,
     ids_made: u64,
-    /// What every node reads of the metadata log.
+    /// The metadata log level that every node can read.
     level: Level,
-    /// Nodes that may not read changes of the layout.
+    /// The nodes that may be unable to read layout changes.
     outdated: Vec<NodeId>,
     paused_until: Option<Mono>,
 }
 
 #[derive(Debug)]
 struct Current {
-    /// Nobody any more, once whoever asked was told that it may take long.
+    /// `None` once the requester has been told that the change is delayed.
     origin: Option<Origin>,
     decided: Decided,
     change: Change,
@@ -224,7 +224,7 @@ struct Current {
 }
 
 impl Controller {
-    /// A controller whose topic ids follow from `seed`, which no other start of this node may have.
+    /// Creates a controller that derives topic ids from `seed`, which must be unique to this run of the node.
     pub fn new(seed: u64) -> Self {
         Self {
             queue: VecDeque::new(),
@@ -237,12 +237,12 @@ impl Controller {
         }
     }
 
-    /// Whether nothing waits for a decision.
+    /// Returns whether no command is queued or in progress.
     pub fn is_idle(&self) -> bool {
         self.current.is_none() && self.queue.is_empty()
     }
 
-    /// At once, if it could decide on something.
+    /// Returns when the next queued command can be decided: immediately, unless the controller is paused.
     pub fn deadline(&self) -> Option<Mono> {
         (self.current.is_none() && !self.queue.is_empty()).then_some(self.paused_until.unwrap_or_default())
     }
@@ -252,22 +252,22 @@ impl Controller {
         self.paused_until = until;
     }
 
-    /// Every node reads the metadata log up to this level: decisions may say no more.
+    /// Sets the metadata log level that every node can read. Decisions must not exceed it.
     pub fn handle_level(&mut self, level: Level) {
         self.level = level;
     }
 
-    /// These nodes have not said that they read changes of the layout.
+    /// Sets the nodes that have not reported that they can read layout changes.
     pub fn handle_outdated(&mut self, nodes: Vec<NodeId>) {
         self.outdated = nodes;
     }
 
-    /// Someone asks for a decision.
+    /// Queues a command.
     pub fn handle_command(&mut self, origin: Origin, command: Command) {
         self.queue.push_back((origin, command));
     }
 
-    /// What to do next; nothing while a decision is on its way.
+    /// Returns the next action, or `None` while a change is in progress.
     pub fn poll(&mut self, catalog: &Catalog) -> Option<Step> {
         if self.current.is_some() || self.paused_until.is_some() {
             return None;
@@ -285,30 +285,30 @@ impl Controller {
         }
     }
 
-    /// The change in hand is durable: it is to be applied on so many shards.
+    /// Records that the current change is durable and has to be applied on `shards` shards. Returns the change.
     ///
     /// # Panics
-    /// When no change is in hand.
+    /// Panics if no change is in progress.
     pub fn handle_logged(&mut self, shards: usize) -> Change {
         let current = self.current.as_mut().expect("a logged change is in hand");
         current.shards_waited_for = shards;
         current.change.clone()
     }
 
-    /// One of them has.
+    /// Records that one shard has applied the current change.
     pub fn handle_applied(&mut self) {
         if let Some(current) = &mut self.current {
             current.shards_waited_for -= 1;
         }
     }
 
-    /// The answer to the change in hand, once it is applied everywhere.
+    /// Returns the decision for the current change once all shards have applied it.
     pub fn finish_change(&mut self) -> Option<(Origin, Decision)> {
         let current = self.current.take_if(|current| current.shards_waited_for == 0)?;
         Some((current.origin?, Ok(current.decided)))
     }
 
-    /// This node stopped leading before a majority had the change in hand: the next controller may have it or not.
+    /// Handles the loss of leadership before a majority had the current change. The next controller may or may not have it.
     pub fn handle_lead_lost(&mut self) -> Option<(Origin, Decision)> {
         if let Change::AlterTopic { .. }
         | Change::AlterGroups { .. }
@@ -318,31 +318,31 @@ impl Controller {
         | Change::AlterQuota(_)
         | Change::Layout(_) = self.current.as_ref()?.change
         {
-            // Whoever asks again gets the same answer.
+            // These changes are idempotent, so the requester can safely retry.
             return self.handle_log_failed(Reason::NotLeader);
         }
         let current = self.current.take()?;
         Some((current.origin?, Err(outcome_unknown())))
     }
 
-    /// The change in hand could not be logged.
+    /// Handles a failure to log the current change.
     pub fn handle_log_failed(&mut self, reason: Reason) -> Option<(Origin, Decision)> {
         let current = self.current.take()?;
         let message = format!("the metadata log refused the change: {reason}");
         Some((current.origin?, Err(Refusal { reason, message })))
     }
 
-    /// The disk has no room for the metadata log, and has had none for long: the answers to all who wait. The change in hand is
-    /// made all the same once it is logged; nothing else is decided before that.
+    /// Returns errors for all waiting requesters, after the disk has been too full for the metadata log for a long time. The current change
+    /// is still applied once it is logged, and nothing else is decided before then.
     pub fn give_up_waiting(&mut self) -> Vec<(Origin, Decision)> {
         let refuse = |reason, message: &str| Err(Refusal { reason, message: message.to_owned() });
         let in_hand = self.current.as_mut().and_then(|current| current.origin.take()).map(|origin| {
             let message =
-                "the disk is full: the change will be made once there is room, unless the broker stops before that";
+                "the disk is full: the change will be made once there is free space, unless the broker stops first";
             (origin, refuse(Reason::TimedOut, message))
         });
         let queued = self.queue.drain(..).map(|(origin, _)| {
-            let message = "the disk is full: nothing was changed; make room and ask again";
+            let message = "the disk is full: nothing was changed; free up space and retry";
             (origin, refuse(Reason::DiskFull, message))
         });
         in_hand.into_iter().chain(queued).collect()
@@ -359,7 +359,7 @@ impl Controller {
                 })
             }
             Command::Create(request) => self.create(catalog, request),
-            // A group may have settings before there is any.
+            // A group can have settings before the offsets topic exists.
             Command::Alter(AlterTopic { name, set, .. })
                 if name == OFFSETS_TOPIC && catalog.by_name(OFFSETS_TOPIC).is_none() =>
             {
@@ -420,7 +420,7 @@ impl Controller {
         Ok((Decided::Topic(id), Some(change)))
     }
 
-    /// A random UUID (RFC 9562, version 4) as far as `seed` is random.
+    /// Generates a UUID (RFC 9562, version 4) that is as random as `seed`.
     fn make_topic_id(&mut self) -> TopicId {
         let mut id = [0; 16];
         for half in id.chunks_exact_mut(8) {
@@ -475,14 +475,14 @@ fn known<'a>(catalog: &'a Catalog, name: &str) -> Result<&'a Topic, Refusal> {
     catalog.by_name(name).ok_or_else(|| unknown_topic(name))
 }
 
-/// For whoever asked a controller that was lost before it answered. Programs that asked again by themselves would be told that their own
-/// topic exists.
+/// Returns the error for a request whose controller was lost before it responded. A client that retried automatically could be told that
+/// the topic it has just created already exists.
 pub fn outcome_unknown() -> Refusal {
-    let message = "the cluster lost its controller meanwhile, and the change may have been made; look before you repeat it";
+    let message = "the cluster lost its controller meanwhile, and the change may have been made; check before you retry";
     Refusal { reason: Reason::TimedOut, message: message.to_owned() }
 }
 
-/// The refusal for a topic that does not exist.
+/// Returns the error for a topic that does not exist.
 pub fn unknown_topic(name: &str) -> Refusal {
     // A name can be as long as a request.
     let name = name.get(..NAME_BYTES_MAX).unwrap_or(name);
@@ -490,7 +490,7 @@ pub fn unknown_topic(name: &str) -> Refusal {
     Refusal { reason: Reason::UnknownTopicOrPartition, message }
 }
 
-/// Whether a topic may have that name.
+/// Validates a topic name.
 pub fn check_name(name: &str) -> Result<(), Refusal> {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     if !name.is_empty()
@@ -516,7 +516,7 @@ fn check_partitions(partitions: u32) -> Result<(), Refusal> {
     Err(Refusal { reason: Reason::InvalidPartitions, message })
 }
 
-/// Numbers a request among those of the shard that sent it.
+/// Identifies a request among those of the shard that sent it.
 pub type RequestNumber = u64;
 
 #[cfg(test)]

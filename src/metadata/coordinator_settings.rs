@@ -1,4 +1,4 @@
-//! What operators decide on about groups, under Kafka's own names.
+//! The operator's settings for consumer groups, under Kafka's names.
 
 use core::time::Duration;
 
@@ -7,57 +7,56 @@ use super::offsets_topic::TEXT_BYTES_MAX;
 /// Settings of all coordinators of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupSettings {
-    /// How long a group that was empty waits for further members before its first generation
-    /// (`group.initial.rebalance.delay.ms`); each newcomer begins this anew.
+    /// How long a previously empty group waits for further members before its first generation (`group.initial.rebalance.delay.ms`). Each
+    /// new member restarts the delay.
     pub initial_rebalance_delay: Duration,
-    /// Shortest session timeout that a member may ask for (`group.min.session.timeout.ms`).
+    /// The minimum session timeout that a member may request (`group.min.session.timeout.ms`).
     pub session_timeout_min: Duration,
-    /// Longest one (`group.max.session.timeout.ms`).
+    /// The maximum session timeout that a member may request (`group.max.session.timeout.ms`).
     pub session_timeout_max: Duration,
-    /// How often members of the consumer protocol are to say that they live (`group.consumer.heartbeat.interval.ms`).
+    /// The heartbeat interval of consumer protocol members (`group.consumer.heartbeat.interval.ms`).
     pub consumer_heartbeat_every: Duration,
-    /// After so much silence they count as gone (`group.consumer.session.timeout.ms`).
+    /// The session timeout of consumer protocol members (`group.consumer.session.timeout.ms`).
     pub consumer_session_timeout: Duration,
-    /// Most members of a group (`group.max.size`).
+    /// The maximum number of members of a group (`group.max.size`).
     pub members_max: usize,
-    /// Longest metadata of a committed offset (`offset.metadata.max.bytes`); Kafka counts UTF-16 characters, whatever the name says.
+    /// The maximum length of a committed offset's metadata (`offset.metadata.max.bytes`). Despite the name, Kafka counts UTF-16 characters.
     pub offset_metadata_bytes_max: usize,
-    /// How long offsets are kept that nobody needs (`offsets.retention.minutes`).
+    /// How long unused offsets are kept (`offsets.retention.minutes`).
     pub offsets_retention: Duration,
-    /// How often such offsets are looked for (`offsets.retention.check.interval.ms`).
+    /// The interval between checks for expired offsets (`offsets.retention.check.interval.ms`).
     pub offsets_retention_check: Duration,
 }
 
-/// Times of the consumer protocol that a group has for itself, where it has any.
+/// A group's overrides of the consumer protocol's timing settings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct OwnTimes {
-    /// How often its members are to say that they live (`consumer.heartbeat.interval.ms`).
+    /// The heartbeat interval (`consumer.heartbeat.interval.ms`).
     pub heartbeat_every: Option<Duration>,
-    /// After so much silence they count as gone (`consumer.session.timeout.ms`).
+    /// The session timeout (`consumer.session.timeout.ms`).
     pub session_timeout: Option<Duration>,
 }
 
 impl GroupSettings {
-    /// Whether an offset may be committed with that metadata.
+    /// Returns whether an offset may be committed with this metadata.
     pub fn takes_metadata(&self, metadata: &str) -> bool {
         let is_short = metadata.len() <= self.offset_metadata_bytes_max;
         metadata.len() <= TEXT_BYTES_MAX
             && (is_short || metadata.encode_utf16().count() <= self.offset_metadata_bytes_max)
     }
 
-    /// How often members of the consumer protocol are to say that they live, and after how much silence they count as gone, in a group
-    /// with these times.
+    /// Returns the heartbeat interval and session timeout of consumer protocol members in a group with the overrides `own`.
     pub fn consumer_times(&self, own: OwnTimes) -> (Duration, Duration) {
         let session_timeout = own.session_timeout.unwrap_or(self.consumer_session_timeout);
         let heartbeat_every = own.heartbeat_every.unwrap_or(self.consumer_heartbeat_every);
-        // One of both may be the node's, and be made for another one.
+        // If only one of the two is overridden, it may not fit the node's default for the other.
         let is_in_time = heartbeat_every < session_timeout;
         (if is_in_time { heartbeat_every } else { session_timeout / 3 }, session_timeout)
     }
 }
 
 impl Default for GroupSettings {
-    /// Kafka's own values, but for a number of members that has an end.
+    /// Returns Kafka's defaults, except that the number of members is limited.
     fn default() -> Self {
         Self {
             initial_rebalance_delay: Duration::from_secs(3),

@@ -1,5 +1,5 @@
-//! Settings of single consumer groups, under Kafka's keys. The metadata keeps them among those of the topic that groups are kept in,
-//! because any version can read them there; one that does not know them passes them over. Its log has each change of them alone.
+//! Per-group settings of consumer groups, under Kafka's keys. They are stored among the settings of the offsets topic, where every version
+//! can read them and versions that do not know them ignore them. The metadata log records only the entries that change.
 
 use core::ops::RangeInclusive;
 use core::time::Duration;
@@ -13,19 +13,19 @@ use super::controller::AlterTopic;
 use super::level::Level;
 use crate::coordinator_settings::{GroupSettings, OwnTimes};
 
-/// As much of a value a message repeats.
+/// The maximum number of characters of a value that is quoted in a message.
 const VALUE_CHARS_TOLD_MAX: usize = 64;
 
-/// A time that a group can have for itself.
+/// A duration that a group can override.
 #[derive(Debug)]
 pub struct GroupSetting {
     /// Kafka's key.
     pub key: &'static str,
-    /// What it can be, in milliseconds: Kafka's own limits.
+    /// The valid range in milliseconds, as in Kafka.
     range: RangeInclusive<i32>,
-    /// What groups have that have not set it.
+    /// Returns the value for groups that do not override it.
     pub of_all: fn(&GroupSettings) -> Duration,
-    /// For people.
+    /// A description for users.
     pub about: &'static str,
 }
 
@@ -39,14 +39,14 @@ const SESSION_TIMEOUT: GroupSetting = GroupSetting {
     key: "consumer.session.timeout.ms",
     range: 45_000..=60_000,
     of_all: |settings| settings.consumer_session_timeout,
-    about: "Silence after which others get the partitions of a member of the consumer protocol.",
+    about: "Time without heartbeats after which the partitions of a member of the consumer protocol are reassigned.",
 };
 
-/// All of them.
+/// All per-group settings.
 pub const GROUP_SETTINGS: &[GroupSetting] = &[HEARTBEAT_INTERVAL, SESSION_TIMEOUT];
 
 impl GroupSetting {
-    /// Whether a group can have that value; in Kafka's words, which its tools print.
+    /// Validates a value. Errors use Kafka's wording, which its tools print.
     pub(super) fn check(&self, value: &str) -> Result<(), String> {
         let key = self.key;
         let time = key.trim_start_matches("consumer.");
@@ -66,12 +66,12 @@ impl GroupSetting {
     }
 }
 
-/// The key under which the topic has the setting of a group. No setting has a colon in its name.
+/// Returns the key under which the offsets topic stores a group's setting. No setting name contains a colon.
 pub fn stored_key(key: &str, group: &str) -> String {
     format!("{key}:{group}")
 }
 
-/// The setting of a group that a topic's key stands for, and the group.
+/// Parses a topic's key into the group setting and the group that it stands for.
 pub(super) fn find_stored<'a>(topic: &str, key: &'a str) -> Option<(&'static GroupSetting, &'a str)> {
     let (key, group) = key.split_once(':').filter(|_| topic == OFFSETS_TOPIC)?;
     Some((GROUP_SETTINGS.iter().find(|setting| setting.key == key)?, group))
@@ -83,7 +83,7 @@ pub fn group_of_key<'a>(topic: &str, key: &'a str) -> Option<&'a str> {
 }
 
 impl AlterTopic {
-    /// Whether it is about settings of groups alone: the topic's own are nobody's to change.
+    /// Returns whether the request changes only group settings. The offsets topic's own settings cannot be changed.
     pub(super) fn is_of_groups(&self) -> bool {
         let Self { name, set, unset, lists, replaces_all } = self;
         let mut keys = set.iter().map(|entry| &entry.key).chain(unset);
@@ -92,7 +92,8 @@ impl AlterTopic {
         names_any && !names_others && lists.is_empty() && !replaces_all
     }
 
-    /// What is logged for the settings of `topic` to become these. Of those of groups only what changes: there may be thousands.
+    /// Returns the change to log so that the settings of `topic` become `configs`. For group settings it holds only the differences,
+    /// because there may be thousands.
     pub(super) fn change(&self, topic: &Topic, configs: Vec<ConfigEntry>, level: Level) -> Change {
         if !self.is_of_groups() {
             return Change::AlterTopic { id: topic.id, configs };
@@ -105,7 +106,7 @@ impl AlterTopic {
 }
 
 impl Topic {
-    /// Settings of groups become these. What the others mean to its records stays as it is.
+    /// Applies changes to group settings. The topic's own parsed settings are unaffected.
     pub(super) fn configure_groups(&mut self, configs: &[ConfigEntry]) {
         self.has_group_changes = true;
         for ConfigEntry { key, value } in configs {
@@ -119,26 +120,26 @@ impl Topic {
 }
 
 impl Catalog {
-    /// Settings of all groups in the one way that every version reads, if the log does not have them so.
+    /// Returns all group settings as a single record that every version can read, unless the log already has them in that form.
     pub fn group_settings(&self) -> Option<Change> {
         let topic = self.by_name(OFFSETS_TOPIC).filter(|topic| topic.has_group_changes)?;
         let entry = |(key, value): (&String, &String)| ConfigEntry { key: key.clone(), value: value.clone() };
         Some(Change::AlterTopic { id: topic.id, configs: topic.configs.iter().map(entry).collect() })
     }
 
-    /// What a group has set.
+    /// Returns a group's override of a setting.
     pub fn group_setting(&self, group: &str, setting: &GroupSetting) -> Option<&str> {
         let topic = self.by_name(OFFSETS_TOPIC)?;
         topic.configs.get(&stored_key(setting.key, group)).map(String::as_str)
     }
 
-    /// The groups that have set something.
+    /// Returns the groups that override any setting.
     pub fn groups_with_settings(&self) -> BTreeSet<&str> {
         let keys = self.by_name(OFFSETS_TOPIC).into_iter().flat_map(|topic| topic.configs.keys());
         keys.filter_map(|key| Some(find_stored(OFFSETS_TOPIC, key)?.1)).collect()
     }
 
-    /// The times of a group.
+    /// Returns the heartbeat interval and session timeout that a group overrides.
     pub fn times_of_group(&self, group: &str) -> OwnTimes {
         let time = |setting| self.group_setting(group, setting)?.parse().ok().map(Duration::from_millis);
         OwnTimes { heartbeat_every: time(&HEARTBEAT_INTERVAL), session_timeout: time(&SESSION_TIMEOUT) }

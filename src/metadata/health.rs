@@ -7,7 +7,7 @@ use ringmain_shard::replica::status::{NodeBehind, WhyBehind};
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::messages::Counter;
 
-/// What the names of these numbers begin with; the node and the reason follow.
+/// The prefix of these counter names; the node and the reason follow.
 const PREFIX: &str = "partitions_behind_on_node_";
 const REASONS: [(WhyBehind, &str); 4] = [
     (WhyBehind::Gone, "gone"),
@@ -16,21 +16,21 @@ const REASONS: [(WhyBehind, &str); 4] = [
     (WhyBehind::Copying, "copying"),
 ];
 
-/// The number that tells of a node.
+/// Encodes a lagging node as a counter.
 pub fn counter_of(behind: NodeBehind) -> Counter {
     let reason = REASONS.iter().find(|(why, _)| *why == behind.why).map_or("copying", |&(_, name)| name);
     Counter { name: format!("{PREFIX}{}_{reason}", behind.node), value: behind.partitions }
 }
 
-/// The node that a number tells of; none of all other numbers.
+/// Decodes the lagging node from a counter; `None` for any other counter.
 pub fn of_counter(counter: &Counter) -> Option<NodeBehind> {
     let (node, reason) = counter.name.strip_prefix(PREFIX)?.split_once('_')?;
-    // A newer node may know more of them.
+    // A newer node may report reasons that are unknown here.
     let why = REASONS.iter().find(|(_, name)| *name == reason).map_or(WhyBehind::Copying, |(why, _)| *why);
     Some(NodeBehind { node: NodeId(node.parse().ok()?), partitions: counter.value, why })
 }
 
-/// What is wrong with these nodes; a release of before names none.
+/// Describes why these nodes lag. The list is empty if it comes from an older release.
 fn words(behind: &[NodeBehind]) -> String {
     if behind.is_empty() {
         return "a node is gone, or has not caught up yet".to_owned();
@@ -44,7 +44,7 @@ fn words(behind: &[NodeBehind]) -> String {
     each.collect::<Vec<_>>().join(", ")
 }
 
-/// A disk without room; `is_among_others`: the node belongs to a cluster.
+/// Returns the message for a full disk; `is_among_others` means that the node belongs to a cluster.
 pub const fn full_disk_words(is_among_others: bool) -> &'static str {
     if is_among_others {
         "the disk is full (df -h), or has no inode left for another file (df -i): until there is room, nodes with room lead \
@@ -54,25 +54,25 @@ pub const fn full_disk_words(is_among_others: bool) -> &'static str {
     }
 }
 
-/// Partitions without a leader.
+/// Returns the message for partitions without a leader.
 pub fn leaderless_words(count: u64) -> String {
     let (partitions, have, take, their) = numbered(count);
     format!(
-        "{partitions} {have} no leader and {take} no records; more than half of {their} copies have to be there: start the nodes that \
+        "{partitions} {have} no leader and {take} no records; more than half of {their} replicas must be available: start the nodes that \
          are missing"
     )
 }
 
-/// Partitions with too few copies in sync, because of these nodes.
+/// Returns the message for partitions that are under-replicated because of these nodes.
 pub fn under_replicated_words(count: u64, behind: &[NodeBehind]) -> String {
     let (partitions, have, _, their) = numbered(count);
     format!(
-        "{partitions} led here {have} fewer copies in sync than there should be: {}; all of {their} nodes have to be up",
+        "{partitions} led here {have} fewer replicas in sync than there should be: {}; all of {their} nodes have to be up",
         words(behind)
     )
 }
 
-/// Partitions of which this node lacks records.
+/// Returns the message for partitions whose local replicas are catching up.
 pub fn catching_up_words(count: u64) -> String {
     let (partitions, have, ..) = numbered(count);
     format!(
@@ -80,7 +80,7 @@ pub fn catching_up_words(count: u64) -> String {
     )
 }
 
-/// So many partitions, with the words that depend on it.
+/// Formats a partition count, and returns the words that must agree with it.
 fn numbered(count: u64) -> (String, &'static str, &'static str, &'static str) {
     match count {
         1 => ("1 partition".to_owned(), "has", "takes", "its"),
@@ -88,7 +88,7 @@ fn numbered(count: u64) -> (String, &'static str, &'static str, &'static str) {
     }
 }
 
-/// What `cluster health` reports of a node that hears a controller and has no lease.
+/// What `cluster health` reports for a node that hears from a controller but has no lease.
 pub const NO_LEASE: &str = "the controller has not confirmed that this node's metadata is current, so the node refuses clients; if \
                                    that lasts, check its disk, and the network in both directions";
 

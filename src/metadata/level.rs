@@ -1,9 +1,9 @@
-//! What the metadata log may say. Nodes of several releases read it while a cluster is upgraded, so a new kind of record is written only
-//! when every member has said that it reads it.
+//! Feature levels of the metadata log. During an upgrade, nodes of several releases read the log, so a new kind of record is written only
+//! once every member has reported that it can read it.
 //!
-//! Each kind belongs to a level, and who reads a level reads all below it. A node says in its greeting which version of the protocol between
-//! nodes it speaks, and with that which level it reads. Once the log has a record of a level no member may read less: it would lack
-//! something for good.
+//! Each kind belongs to a level, and a node that reads a level also reads all lower ones. In its greeting a node states its version of the
+//! inter-node protocol, which implies its level. Once the log has a record of some level, no member may have a lower one, because it would
+//! permanently miss changes.
 
 use ringmain_wire::peer::{
     LAYOUT_VERSION, METADATA_KINDS_VERSION, QUOTAS_VERSION, SAFEGUARDS_VERSION, TRANSACTIONS_VERSION,
@@ -14,7 +14,7 @@ use ringmain_wire::peer::{
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Level(u8);
 
-/// By level, the first version of the protocol between nodes that reads it.
+/// For each level, the first version of the inter-node protocol that reads it.
 const SINCE: [u16; 7] = [
     VERSION_MIN,
     METADATA_KINDS_VERSION,
@@ -26,45 +26,45 @@ const SINCE: [u16; 7] = [
 ];
 
 impl Level {
-    /// What every release reads.
+    /// The level that every release reads.
     pub const FIRST: Self = Self(0);
-    /// Settings of single consumer groups have records of their own.
+    /// Per-group settings have their own record kind.
     pub const GROUPS: Self = Self(1);
-    /// There are users.
+    /// Adds users.
     pub const USERS: Self = Self(2);
-    /// There are quotas.
+    /// Adds quotas.
     pub const QUOTAS: Self = Self(3);
-    /// Nodes join and leave, and partitions move.
+    /// Adds joining and leaving nodes and partition reassignment.
     pub const LAYOUT: Self = Self(4);
-    /// There are transactions.
+    /// Adds transactions.
     pub const TRANSACTIONS: Self = Self(5);
-    /// The cluster records what guards it against a misconfigured node, such as whether logins are required.
+    /// Adds records that guard the cluster against a misconfigured node, such as whether authentication is required.
     pub const SAFEGUARDS: Self = Self(6);
-    /// What this release reads.
+    /// The highest level that this release reads.
     pub const NEWEST: Self = Self::SAFEGUARDS;
 
-    /// Why there are none yet.
+    /// The error message for transactions while the level is too low.
     pub const TRANSACTIONS_TOO_EARLY: &str =
-        "not every node has said that it has transactions; start all nodes, with a release that has them";
+        "not every node has reported that it supports transactions; start all nodes with a release that does";
 
-    /// The level that a node reads which speaks this version of the protocol, as far as this release knows.
+    /// Returns the highest level known to this release that a node with this protocol version reads.
     pub fn read_by(protocol: u16) -> Self {
         let newest = SINCE.iter().zip(0..).take_while(|(since, _)| **since <= protocol).last();
         newest.map_or(Self::FIRST, |(_, level)| Self(level))
     }
 
-    /// The first version of the protocol whose speakers read it.
+    /// Returns the first protocol version that reads this level.
     pub fn protocol(self) -> u16 {
         SINCE[usize::from(self.0)]
     }
 
-    /// For people and counters.
+    /// Returns the level as a number, for messages and counters.
     pub const fn get(self) -> u8 {
         self.0
     }
 }
 
-/// What the names of the numbers begin with that tell of such nodes; the node follows.
+/// The name prefix of the counters for nodes that hold the level back. The node id follows.
 pub const HELD_BACK: &str = "metadata_level_held_back_by_node_";
 
 #[cfg(test)]

@@ -8,16 +8,16 @@ use super::controller::CreateTopic;
 /// The largest batch, in bytes: the topic's `max.message.bytes` must be no less.
 pub const BATCH_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// The longest text that a record holds, in bytes.
+/// The maximum length of a string in a record, in bytes.
 pub const TEXT_BYTES_MAX: usize = i16::MAX as usize;
 
 /// Its partitions, as many as Kafka's.
 const PARTITIONS: u32 = 50;
 
-/// What is written last is not compacted: as much as Kafka leaves, too.
+/// The segment size, as in Kafka. The newest segment is not compacted.
 const SEGMENT_BYTES: u64 = 100 << 20;
 
-/// The topic that groups are kept in, as it comes into being.
+/// Returns the request that creates the offsets topic.
 pub fn offsets_topic() -> CreateTopic {
     let config = |key: &str, value: String| ConfigEntry { key: key.to_owned(), value };
     CreateTopic {

@@ -1,4 +1,4 @@
-//! Decides on permissions.
+//! The controller's decisions on ACL changes.
 
 use std::collections::BTreeSet;
 
@@ -10,10 +10,10 @@ use super::controller::{Decided, Refusal};
 use super::level::Level;
 use super::users::too_early;
 
-/// Permissions that one change may name: all of it is one record.
+/// The maximum number of ACLs in one change, which is stored as a single record.
 pub const CHANGED_MAX: usize = 2_000;
 
-/// What is logged for permissions to become as asked for.
+/// Validates an ACL request and returns the change to log, if any.
 pub(super) fn alter(
     catalog: &Catalog,
     request: AlterAcls,
@@ -37,7 +37,7 @@ pub(super) fn alter(
         return refuse(Reason::InvalidRequest, message.to_owned());
     }
     let AlterAcls { add, remove, trial } = request;
-    // Whoever has not heard that it was done asks once more.
+    // Drop changes that are already in effect: a client that missed the response retries.
     let remove: BTreeSet<Acl> = remove.into_iter().filter(|acl| permissions.has(acl)).collect();
     let add: BTreeSet<Acl> =
         add.into_iter().filter(|acl| remove.contains(acl) || !permissions.has(acl)).collect();

@@ -1,14 +1,14 @@
-//! Which shard of a node owns a partition.
+//! Maps each partition to the shard that owns it on a node.
 
 use ringmain_wire::ids::{PartitionId, ShardId};
 
-/// The shard that owns `partition` on a node of `shards` shards.
+/// Returns the shard that owns `partition` on a node with `shards` shards.
 ///
-/// The partitions of a topic go round the shards; where a topic begins follows from its id, so that many small topics
-/// spread too. The metadata log is always shard 0's.
+/// A topic's partitions are assigned round-robin. The first shard is derived from the topic id, so that many small topics are spread as
+/// well. The metadata log always belongs to shard 0.
 ///
 /// # Panics
-/// When `shards` is 0.
+/// Panics if `shards` is 0.
 pub fn owner(partition: PartitionId, shards: u16) -> ShardId {
     if partition == PartitionId::METADATA {
         return ShardId(0);

@@ -1,4 +1,4 @@
-//! Decides on quotas.
+//! The controller's decisions on quota changes.
 
 use ringmain_access::quotas::{AlterQuota, ENTITIES_MAX};
 use ringmain_shard::reason::Reason;
@@ -7,13 +7,13 @@ use super::catalog::{Catalog, Change};
 use super::controller::{Decided, Refusal};
 use super::level::Level;
 
-/// Nodes of an older release would limit nobody.
+/// Returns the error for quotas while some nodes run an older release, which would not enforce them.
 pub fn too_early() -> Refusal {
     let message = "there can be quotas once every node of the cluster runs this release; `ringmain cluster info` names those that do not";
     Refusal { reason: Reason::Unsupported, message: message.to_owned() }
 }
 
-/// What is logged for quotas to become as asked for.
+/// Validates a quota request and returns the change to log, if any.
 pub(super) fn alter(
     catalog: &Catalog,
     mut request: AlterQuota,
@@ -23,7 +23,7 @@ pub(super) fn alter(
         return Err(too_early());
     }
     let known = catalog.quotas().get(&request.owner());
-    // Whoever has not heard that it was done asks once more.
+    // Drop changes that are already in effect: a client that missed the response retries.
     request.retain_changes(catalog.quotas());
     if request.values().next().is_none() {
         return Ok((Decided::Valid, None));

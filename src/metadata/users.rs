@@ -1,4 +1,4 @@
-//! Decides on users.
+//! The controller's decisions on user changes.
 
 use ringmain_access::permissions::{ANONYMOUS, ANY};
 use ringmain_access::scram::Credentials;
@@ -10,13 +10,13 @@ use super::catalog::{Catalog, Change};
 use super::controller::{Decided, Refusal};
 use super::level::Level;
 
-/// Nodes of an older release would serve people without asking who they are.
+/// Returns the error for users and ACLs while some nodes run an older release, which would serve clients without authentication.
 pub fn too_early() -> Refusal {
     let message = "there can be users and permissions once every node of the cluster runs this release; `ringmain cluster info` names those that do not";
     Refusal { reason: Reason::Unsupported, message: message.to_owned() }
 }
 
-/// What is logged for a user to become as asked for.
+/// Validates a user change and returns the change to log, if any.
 pub(super) fn alter(
     catalog: &Catalog,
     request: &AlterUser,
@@ -31,9 +31,12 @@ pub(super) fn alter(
         let message = format!("a user's name has 1 to {NAME_BYTES_MAX} bytes, and no control characters");
         return refuse(Reason::InvalidRequest, message);
     }
-    // In permissions these stand for everybody, and for who has not logged in.
+    // In ACLs these names stand for all users and for unauthenticated clients.
     if [ANY, ANONYMOUS].contains(&name.as_str()) && users.get(name).is_none() {
-        return refuse(Reason::InvalidRequest, format!("{name:?} is no name for a single user"));
+        return refuse(
+            Reason::InvalidRequest,
+            format!("{name:?} is reserved and cannot be the name of a user"),
+        );
     }
     let known = users.get(name);
     let user = request.apply(known.unwrap_or(&User::default()));
@@ -41,14 +44,17 @@ pub(super) fn alter(
         kept.is_none() && known.is_none_or(|known| !known.logins.contains_key(mechanism))
     };
     if request.must_exist && request.logins.iter().any(is_missing) {
-        return refuse(Reason::UnknownUser, format!("there is no user {name:?}, or it cannot log in so"));
+        return refuse(
+            Reason::UnknownUser,
+            format!("there is no user {name:?}, or it has no credentials for that mechanism"),
+        );
     }
-    // Whoever has not heard that it was done asks once more.
+    // The change is already in effect: a client that missed the response retries.
     if known == Some(&user) || known.is_none() && user.is_gone() {
         return Ok((Decided::Valid, None));
     }
     let others = || users.iter().filter(|(other, _)| other != name);
-    // Who shows a certificate needs no password.
+    // A user who authenticates with a certificate needs no password.
     let can_rule = |user: &User| user.is_super && !user.logins.is_empty();
     let is_last = known.is_some_and(can_rule) && !others().any(|(_, other)| other.is_super);
     if is_last && !can_rule(&user) && others().next().is_some() {
@@ -61,17 +67,14 @@ pub(super) fn alter(
         return refuse(Reason::UserExists, format!("user {name:?} exists"));
     }
     if known.is_none() && users.count() >= USERS_MAX {
-        return refuse(
-            Reason::OverBudget,
-            format!("there are {USERS_MAX} users, which is as many as there can be"),
-        );
+        return refuse(Reason::OverBudget, format!("there are {USERS_MAX} users, which is the maximum"));
     }
     warn_of_side_effects(catalog, request, &user);
     let secret = users.secret_with(&request.chance);
     Ok((Decided::Valid, Some(Change::SetUser { name: name.clone(), user, secret })))
 }
 
-/// Logs what a change does beyond what was requested. Kafka's protocol has no way to say that to the client.
+/// Logs the side effects of a change. Kafka's protocol has no way to report them to the client.
 fn warn_of_side_effects(catalog: &Catalog, request: &AlterUser, after: &User) {
     let user = request.name.as_str();
     let before = catalog.users().get(user);

@@ -1,25 +1,31 @@
-//! A way through all topics that is gone in pieces, while topics may come and go.
+//! Iterates over all topics incrementally, while topics may be created and deleted.
 
 use core::ops::Bound;
 
 use super::catalog::{Catalog, Topic};
 
-/// How far it has led, by name.
+/// A cursor over the topics, in name order.
 #[derive(Debug)]
 pub struct TopicWalk(Bound<String>);
 
+impl Default for TopicWalk {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl TopicWalk {
-    /// Through all.
+    /// Starts at the first topic.
     pub const fn new() -> Self {
         Self(Bound::Unbounded)
     }
 
-    /// Only from that name on.
+    /// Starts at `name`, inclusive.
     pub const fn from(name: String) -> Self {
         Self(Bound::Included(name))
     }
 
-    /// The next one.
+    /// Returns the next topic.
     pub fn next<'a>(&mut self, catalog: &'a Catalog) -> Option<&'a Topic> {
         let from = self.0.as_ref().map(String::as_str);
         let topic = catalog.topics_from(from).next()?;

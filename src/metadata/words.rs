@@ -1,4 +1,4 @@
-//! What a command changes, in words for the audit log. Values of settings and users are left out: they may be long, and some are secret.
+//! Describes commands for the audit log. The values of settings and credentials are omitted: they may be long, and some are secret.
 
 use ringmain_access::audit::Description;
 use ringmain_access::permissions::AlterAcls;
@@ -10,7 +10,7 @@ use super::controller::{AddPartitions, AlterTopic, Command};
 use super::layout::{LayoutChange, Move};
 
 impl Command {
-    /// What it changes; none if it changes nothing that a client has asked for.
+    /// Describes what the command changes. `None` if it makes no change that a client has requested.
     pub fn describe(&self, catalog: &Catalog) -> Option<Description> {
         Some(Description::new(match self {
             Self::Create(create) if create.validate_only => return None,

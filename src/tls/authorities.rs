@@ -1,4 +1,4 @@
-//! Whose certificates are believed.
+//! Loads trusted certificate authorities.
 
 use std::sync::Arc;
 
@@ -8,10 +8,10 @@ use super::certificate::{Certificate, Moment};
 use super::files::{Found, TlsError};
 use super::identity::certificates_of;
 
-/// The authorities in a file.
+/// Returns the authorities in a file.
 ///
 /// # Errors
-/// When one is none, or all have expired.
+/// Returns an error if a certificate is not a CA certificate, or if all have expired.
 pub(super) fn authorities_of(file: &Found, now: Moment) -> Result<Arc<RootCertStore>, TlsError> {
     let mut roots = RootCertStore::empty();
     let mut expired = None;
@@ -19,9 +19,9 @@ pub(super) fn authorities_of(file: &Found, now: Moment) -> Result<Arc<RootCertSt
         let Some(about) = Certificate::read(&certificate) else {
             return Err(file.error("a certificate in it is damaged", "copy or make the file again"));
         };
-        // Whoever vouches for himself may be named in place of an authority.
+        // A self-signed certificate may be trusted in place of an authority.
         if !about.is_authority && !about.is_self_issued {
-            let problem = format_args!("the certificate of {} is that of no authority", about.subject);
+            let problem = format_args!("the certificate of {} is not a CA certificate", about.subject);
             return Err(file.error(problem, "name the certificate of the authority that has signed it"));
         }
         if about.valid_until <= now {

@@ -1,4 +1,4 @@
-//! What a certificate says of itself.
+//! Parses the fields of a certificate.
 
 use core::fmt;
 
@@ -9,17 +9,17 @@ use x509_parser::time::ASN1Time;
 
 use super::pem;
 
-/// What a node's certificate has among its names, with the node's number behind it.
+/// Prefix of the URI among a node certificate's alternative names. The node id follows it.
 const NODE_URI: &str = "urn:ringmain:node:";
 const DAY_SECONDS: i64 = 86_400;
 
-/// The name that makes a certificate that of a node.
+/// Returns the URI that identifies a node in its certificate.
 pub(crate) fn uri_of_node(node: NodeId) -> String {
     format!("{NODE_URI}{node}")
 }
 
-/// The node that a certificate is made out for, in DER as a connection shows it. Other nodes may only be believed what theirs says: hosts
-/// have several nodes, and nodes move.
+/// Returns the node that a DER certificate from a connection was issued for. Only the certificate can identify another node: a host can run
+/// several nodes, and nodes move.
 #[must_use]
 pub fn node_of(certificate: &[u8]) -> Option<NodeId> {
     Certificate::read(certificate)?.node
@@ -31,15 +31,15 @@ pub struct Certificate {
     pub(crate) subject: String,
     pub(crate) valid_from: Moment,
     pub valid_until: Moment,
-    /// Whether it may vouch for others.
+    /// Whether the certificate may sign others.
     pub(crate) is_authority: bool,
-    /// Whether it vouches for itself alone.
+    /// Whether the certificate is its own issuer.
     pub(super) is_self_issued: bool,
-    /// Whether it may be shown by whoever is connected to.
+    /// Whether the certificate is valid for server authentication.
     pub(super) is_for_servers: bool,
-    /// The same for whoever connects.
+    /// Whether the certificate is valid for client authentication.
     pub(super) is_for_clients: bool,
-    /// Hosts, by name and address.
+    /// Host names and IP addresses.
     pub hosts: Vec<String>,
     pub node: Option<NodeId>,
 }
@@ -49,7 +49,7 @@ pub struct Certificate {
 pub struct Moment(pub i64);
 
 impl Moment {
-    /// Whole days until then, none once it is past.
+    /// Returns the whole days from `now` until this time, or 0 if it has passed.
     pub fn days_from(self, now: Self) -> u64 {
         u64::try_from((self.0 - now.0) / DAY_SECONDS).unwrap_or(0)
     }
@@ -71,13 +71,13 @@ impl fmt::Display for Moment {
 }
 
 impl Certificate {
-    /// The same of the first certificate in a file of text.
+    /// Parses the first certificate in a PEM file.
     pub fn read_pem(file: &[u8]) -> Option<Self> {
         let sections = pem::sections(file).ok()?;
         Self::read(&sections.iter().find(|section| section.is_certificate())?.der)
     }
 
-    /// What stands in a certificate in DER; nothing where it is none.
+    /// Parses a DER certificate. Returns `None` if it is invalid.
     pub(crate) fn read(der: &[u8]) -> Option<Self> {
         let (_, read) = x509_parser::parse_x509_certificate(der).ok()?;
         let usages = read.extended_key_usage().ok()?.map(|usages| usages.value);
@@ -101,7 +101,7 @@ impl Certificate {
             valid_until: Moment(read.validity().not_after.timestamp()),
             is_authority: read.is_ca(),
             is_self_issued: read.subject().as_raw() == read.issuer().as_raw(),
-            // Without a list of usages it is good for all.
+            // Without an extended key usage, the certificate is valid for all purposes.
             is_for_servers: usages.is_none_or(|usages| usages.any || usages.server_auth),
             is_for_clients: usages.is_none_or(|usages| usages.any || usages.client_auth),
             hosts,
@@ -112,7 +112,7 @@ impl Certificate {
 
 fn subject(read: &X509Certificate<'_>) -> String {
     match read.subject().to_string() {
-        none if none.is_empty() => "nobody by name".to_owned(),
+        none if none.is_empty() => "an unnamed subject".to_owned(),
         name => name,
     }
 }
@@ -124,7 +124,7 @@ fn address(octets: &[u8]) -> Option<String> {
         .ok()
 }
 
-/// Whether the one of `issuer` may have signed that of `issued`, as their names tell.
+/// Returns whether the certificate `issuer` may have signed `issued`, based on their names.
 pub(super) fn is_issuer(issuer: &[u8], issued: &[u8]) -> bool {
     let read = |der| x509_parser::parse_x509_certificate(der).ok().map(|(_, read)| read);
     match (read(issuer), read(issued)) {

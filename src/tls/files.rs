@@ -1,4 +1,4 @@
-//! The files that settings name, read whole, and what is said where one is not what it should be.
+//! Reads the configured TLS files and defines the errors about them.
 
 use core::fmt;
 use std::fs;
@@ -6,10 +6,10 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-/// More than any bundle of authorities has.
+/// Maximum file size, larger than any CA bundle.
 const BYTES_MAX: u64 = 16 << 20;
 
-/// Why the files that settings name for TLS cannot be used, and what to do about it.
+/// Why the configured TLS files cannot be used, and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsError {
     words: String,
@@ -24,23 +24,23 @@ impl TlsError {
 
 impl fmt::Display for TlsError {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // What to do stands behind the semicolon, as in all messages.
+        // As in all messages, the remedy follows the semicolon.
         write!(out, "{}; {}", self.words, self.remedy)
     }
 }
 
 impl core::error::Error for TlsError {}
 
-/// A file as it was read.
+/// The contents of a file.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Found {
     pub(super) path: PathBuf,
     pub(super) bytes: Vec<u8>,
-    /// Whether every user of this host may read it.
+    /// Whether the file is world-readable.
     pub(super) is_open_to_all: bool,
 }
 
-// It may be a key.
+// Omits the contents, which may be a key.
 impl fmt::Debug for Found {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{} ({} bytes)", self.path.display(), self.bytes.len())
@@ -51,7 +51,7 @@ impl Found {
     /// Reads a file.
     ///
     /// # Errors
-    /// When there is none, or it cannot be read.
+    /// Returns an error if the file is missing or unreadable.
     pub(super) fn read(path: &Path) -> Result<Self, TlsError> {
         let failed = |error: io::Error| Self::unreadable(path, &error);
         let about = fs::metadata(path).map_err(failed)?;
@@ -59,7 +59,7 @@ impl Found {
             return Err(TlsError::new(path, "it is a directory", "name a file in it"));
         }
         if !about.is_file() || about.len() > BYTES_MAX {
-            let problem = "it is no file of certificates or keys";
+            let problem = "it is not a certificate or key file";
             return Err(TlsError::new(
                 path,
                 problem,
@@ -103,7 +103,7 @@ mod tests {
         let told = |path: &Path| Found::read(path).unwrap_err().to_string();
         assert!(told(directory.path()).contains("it is a directory; "));
         assert!(told(&directory.path().join("none.pem")).contains("there is no such file; "));
-        assert!(told(Path::new("/dev/null")).contains("it is no file of certificates"));
+        assert!(told(Path::new("/dev/null")).contains("it is not a certificate or key file"));
         let file = directory.path().join("node.pem");
         fs::write(&file, "\n").unwrap();
         assert!(told(&file).ends_with("node.pem: it is empty; write the certificate or key into it"));

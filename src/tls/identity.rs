@@ -1,4 +1,4 @@
-//! Who this node is: a certificate with those that vouch for it, and its key.
+//! Loads the node's identity: its certificate chain and private key.
 
 use std::sync::Arc;
 
@@ -23,20 +23,20 @@ pub(super) struct Identity {
     pub(super) about: Certificate,
 }
 
-/// The files that hold it.
+/// The files that hold an identity.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct IdentityFiles<'a> {
     pub(super) certificate: &'a Found,
-    /// None where the key stands in the same file.
+    /// `None` if the key is in the certificate file.
     pub(super) key: Option<&'a Found>,
     pub(super) password: Option<&'a Found>,
 }
 
 impl Identity {
-    /// Reads it, and checks that it can be used at `now`.
+    /// Loads the identity and checks that it is valid at `now`.
     ///
     /// # Errors
-    /// What is wrong with which file.
+    /// Returns an error that names the file and the problem.
     pub(super) fn of(
         files: IdentityFiles<'_>,
         provider: &CryptoProvider,
@@ -46,7 +46,7 @@ impl Identity {
         let password = password.map(password_in).transpose()?;
         let (certificates, key) = if is_pkcs12(&file.bytes) {
             if let Some(key_file) = key_file {
-                let problem = format_args!("its key stands in {}, too", file.path.display());
+                let problem = format_args!("{} also contains the key", file.path.display());
                 return Err(key_file.error(problem, "leave --tls-key out"));
             }
             of_pkcs12(file, password.as_deref())?
@@ -76,7 +76,7 @@ impl Identity {
     }
 }
 
-/// Whether clients would take it at this time.
+/// Checks that clients would accept the certificate at `now`.
 fn check(file: &Found, about: &Certificate, now: Moment) -> Result<(), TlsError> {
     let Certificate { valid_from, valid_until, is_for_servers, .. } = about;
     if *valid_until <= now {
@@ -99,7 +99,7 @@ fn damaged(file: &Found) -> TlsError {
     file.error("a certificate in it is damaged", "copy or make the file again")
 }
 
-/// The password that a file holds: its first line.
+/// Returns the password in a file: its first line.
 fn password_in(file: &Found) -> Result<String, TlsError> {
     let text = text_of(&file.bytes);
     match text.lines().next() {
@@ -108,7 +108,7 @@ fn password_in(file: &Found) -> Result<String, TlsError> {
     }
 }
 
-/// Whether it begins as PKCS12 does: a sequence whose first part is the number 3.
+/// Returns whether the bytes begin like PKCS12: a sequence whose first element is the integer 3.
 fn is_pkcs12(bytes: &[u8]) -> bool {
     let inner = match bytes {
         [0x30, length @ 0x80..=0x84, rest @ ..] => rest.get(usize::from(length & 0x7f)..),
@@ -128,7 +128,7 @@ fn of_pkcs12(
             file.error("it has a password", "write that into a file, and name it with --tls-password-file")
         }
         (p12_keystore::error::Error::MacError(_), Some(_)) => {
-            file.error("its password is another one", "check the file named with --tls-password-file")
+            file.error("the password is wrong", "check the file named with --tls-password-file")
         }
         (error, _) => file.error(
             format_args!("this PKCS12 cannot be read: {error}"),
@@ -144,10 +144,10 @@ fn of_pkcs12(
     Ok((certificates, PrivatePkcs8KeyDer::from(key.key.as_der().to_vec()).into()))
 }
 
-/// The certificates in a file, of which there is one at least.
+/// Returns the certificates in a file, at least one.
 ///
 /// # Errors
-/// What the file holds instead.
+/// Returns an error that describes what the file holds instead.
 pub(super) fn certificates_of(file: &Found) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let sections = sections_of(file)?;
     let certificates = sections.iter().filter(|section| section.is_certificate());
@@ -163,7 +163,10 @@ pub(super) fn certificates_of(file: &Found) -> Result<Vec<CertificateDer<'static
             "name the certificate here, and the key with --tls-key",
         )
     } else if label.ends_with("CERTIFICATE REQUEST") {
-        file.error("it only asks for a certificate", "name the file that the authority has made of it")
+        file.error(
+            "it is a certificate signing request",
+            "name the certificate that the authority issued for it",
+        )
     } else if label == "PKCS7" {
         let remedy = "write its certificates as such: openssl pkcs7 -print_certs -in FILE -out node.pem";
         file.error("it is PKCS7", remedy)
@@ -203,7 +206,7 @@ fn key_of(file: &Found, password: Option<&str>) -> Result<PrivateKeyDer<'static>
     };
     let der = section.der.clone();
     if section.is_locked_by_headers {
-        let remedy = "write it anew, with or without one: openssl pkey -in FILE -out node.key";
+        let remedy = "convert it, with or without a password: openssl pkey -in FILE -out node.key";
         return Err(file.error("its password was set in an outdated way", remedy));
     }
     match section.label.as_str() {
@@ -225,18 +228,19 @@ fn unlock(file: &Found, der: &[u8], password: Option<&str>) -> Result<PrivateKey
     };
     let locked = EncryptedPrivateKeyInfoRef::try_from(der);
     let locked = locked.map_err(|_| {
-        let remedy = "write the key anew: openssl pkcs8 -topk8 -v2 aes-256-cbc -in FILE -out node.key";
+        let remedy = "convert the key: openssl pkcs8 -topk8 -v2 aes-256-cbc -in FILE -out node.key";
         file.error("its password was set in a way that is not known here", remedy)
     })?;
     let key = locked.decrypt(password).map_err(|_| {
-        let remedy = "check the file named with --tls-password-file; if it is right, write the key anew: \
+        let remedy = "check the file named with --tls-password-file; if it is right, convert the key: \
                       openssl pkcs8 -topk8 -v2 aes-256-cbc -in FILE -out node.key";
-        file.error("the key does not open with that password", remedy)
+        file.error("the password does not decrypt the key", remedy)
     })?;
     Ok(PrivatePkcs8KeyDer::from(key.as_bytes().to_vec()).into())
 }
 
-/// The certificate of `key`, then who vouches for it, and so on: clients need that order. None where the key's is missing.
+/// Orders the chain as clients require: the certificate of `key`, then its issuer, and so on. Returns `None` if no certificate matches the
+/// key.
 fn in_order(
     mut certificates: Vec<CertificateDer<'static>>,
     key: &Arc<dyn SigningKey>,

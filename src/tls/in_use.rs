@@ -1,4 +1,4 @@
-//! What all connections use from now on: replaced as a whole when the files have changed.
+//! The certificates that new connections use. They are replaced as a whole when the files change.
 
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -12,18 +12,18 @@ use rustls::sign::CertifiedKey;
 use super::certificate::Moment;
 use super::identity::Identity;
 
-/// For so long after a change, handshakes go on that have begun with the certificate of before.
+/// How long after a renewal the previous certificate stays valid for handshakes that began with it.
 const FORMER_SECONDS: i64 = 60;
 
-/// What the files hold.
+/// The parsed contents of the TLS files.
 #[derive(Clone, Debug)]
 pub(super) struct Loaded {
     pub(super) identity: Identity,
-    /// The certificate of before, which a handshake may have begun with.
+    /// The previous certificate, which a handshake in progress may still use.
     pub(super) former: Option<Former>,
-    /// Who vouches for clients.
+    /// The verifier of client certificates.
     pub(super) clients: Option<Arc<dyn ClientCertVerifier>>,
-    /// Who vouches for nodes.
+    /// The verifier of node certificates.
     pub(super) nodes: Option<Arc<dyn ClientCertVerifier>>,
 }
 
@@ -31,24 +31,24 @@ pub(super) struct Loaded {
 #[derive(Clone, Debug)]
 pub(super) struct Former {
     certificate: CertificateDer<'static>,
-    /// When it counts no longer.
+    /// When the certificate stops being accepted.
     until: Moment,
 }
 
 impl Loaded {
-    /// The certificate of this node.
+    /// Returns this node's certificate.
     pub(super) fn certificate(&self) -> &CertificateDer<'static> {
         &self.identity.certified.cert[0]
     }
 
-    /// Whether a certificate is that of this node.
+    /// Returns whether `certificate` is this node's current or recently replaced certificate.
     pub(super) fn is_own(&self, certificate: &CertificateDer<'_>, now: Moment) -> bool {
         let is_former = |former: &Former| former.certificate == *certificate && now < former.until;
         certificate == self.certificate() || self.former.as_ref().is_some_and(is_former)
     }
 }
 
-/// The place where it stands.
+/// Holds the current certificates.
 #[derive(Debug)]
 pub(super) struct InUse(RwLock<Arc<Loaded>>);
 
@@ -61,11 +61,11 @@ impl InUse {
         Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Takes what follows it.
+    /// Installs newly loaded certificates.
     pub(super) fn replace(&self, loaded: Loaded, now: Moment) {
         let before = self.get();
         let former = if before.certificate() == loaded.certificate() {
-            // Other files have changed.
+            // Only other files have changed.
             before.former.clone()
         } else {
             let until = before.identity.about.valid_until.min(Moment(now.0 + FORMER_SECONDS));

@@ -1,4 +1,4 @@
-//! Certificates for a try, or for a network of one's own: an authority, and what it vouches for.
+//! Generates a certificate authority and certificates signed by it, for evaluation or a private network.
 
 use core::time::Duration;
 use std::net::IpAddr;
@@ -15,11 +15,11 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use super::certificate::{Certificate, Moment, uri_of_node};
 
 const DAY: Duration = Duration::from_secs(86_400);
-/// An authority outlives what it vouches for: everybody who trusts it would have to be told of another one.
+/// An authority outlives its certificates, because replacing it means updating everyone who trusts it.
 const AUTHORITY_DAYS: u32 = 3650;
-/// The common name may be no longer; clients look at the others.
+/// Maximum length of the common name. Clients check the alternative names instead.
 const COMMON_NAME_MAX: usize = 64;
-/// Clients whose clocks are behind take new certificates, too.
+/// Certificates are backdated by this much, so that clients with slow clocks accept them.
 const EARLIER: Duration = Duration::from_secs(3600);
 
 /// Certificate and key, as PEM.
@@ -29,16 +29,16 @@ pub struct Issued {
     pub key: String,
 }
 
-/// For whom a certificate is.
+/// The subject of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Holder {
-    /// A broker at these hosts, and which one of a cluster it is.
+    /// A broker with these hosts, and its node id in a cluster.
     Node { hosts: Vec<Host>, node: Option<NodeId> },
-    /// Whoever connects to one.
+    /// A client of a broker.
     Client { name: String },
 }
 
-/// A host by its address or name, which certificates tell apart.
+/// A host address or name. Certificates distinguish the two.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Host {
     Address(IpAddr),
@@ -54,14 +54,14 @@ impl core::fmt::Display for Host {
     }
 }
 
-/// Whoever vouches for others.
+/// A certificate authority.
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
     until: Moment,
 }
 
 impl Authority {
-    /// A new one, told from others by `tag`, with its certificate and key.
+    /// Creates an authority, distinguished from others by `tag`, and returns it with its certificate and key.
     pub fn make(tag: &str, now: Moment) -> (Self, Issued) {
         let mut parameters = parameters(&format!("Ringmain CA {tag}"), now, AUTHORITY_DAYS);
         parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -73,20 +73,19 @@ impl Authority {
         (Self { issuer: Issuer::new(parameters, key), until }, issued)
     }
 
-    /// The one of before, by its certificate and key as PEM.
+    /// Loads an existing authority from its PEM certificate and key.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// Returns what is wrong with the certificate or key.
     pub fn read(certificate: &[u8], key: &[u8]) -> Result<Self, String> {
         let certificate =
             CertificateDer::from_pem_slice(certificate).map_err(|_| "it holds no certificate")?;
         let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| "its key cannot be read")?;
         let about = Certificate::read(&certificate).ok_or("its certificate is damaged")?;
         if !about.is_authority {
-            return Err("it is the certificate of no authority".to_owned());
+            return Err("it is not a CA certificate".to_owned());
         }
-        let key =
-            KeyPair::try_from(&key).map_err(|_| "its key cannot be used here, which is to be PKCS#8")?;
+        let key = KeyPair::try_from(&key).map_err(|_| "its key cannot be used: it must be PKCS#8")?;
         let is_its_key = x509_parser::parse_x509_certificate(&certificate)
             .is_ok_and(|(_, read)| read.public_key().raw == key.subject_public_key_info());
         if !is_its_key {
@@ -96,12 +95,12 @@ impl Authority {
         Ok(Self { issuer, until: about.valid_until })
     }
 
-    /// Until when it vouches for anybody.
+    /// Returns when the authority expires.
     pub const fn until(&self) -> Moment {
         self.until
     }
 
-    /// A certificate for so many days, or for as long as this authority has.
+    /// Issues a certificate for `days` days, or until the authority expires if that is sooner.
     pub fn issue(&self, holder: &Holder, now: Moment, days: u32) -> Issued {
         let days = u32::try_from(self.until.days_from(now)).unwrap_or(u32::MAX).min(days);
         let mut parameters = match holder {
@@ -123,7 +122,7 @@ impl Authority {
                 parameters
             }
         };
-        // Python and OpenSSL ask for these two, if told to be strict.
+        // Python and OpenSSL require these two in strict mode.
         parameters.is_ca = IsCa::ExplicitNoCa;
         parameters.use_authority_key_identifier_extension = true;
         parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -142,7 +141,7 @@ impl From<Host> for SanType {
     }
 }
 
-/// ECDSA with P-256, which all clients know, and which costs a server least.
+/// Generates an ECDSA P-256 key, which all clients support and which is cheapest for a server.
 fn new_key() -> KeyPair {
     KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).expect("there are random numbers")
 }
@@ -158,10 +157,10 @@ fn parameters(name: &str, now: Moment, days: u32) -> CertificateParams {
 }
 
 impl Host {
-    /// A host as people write it.
+    /// Parses a host address or name.
     ///
     /// # Errors
-    /// When it is neither an address nor a name.
+    /// Returns an error if the text is neither an address nor a name.
     pub fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
         let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
@@ -176,7 +175,7 @@ impl Host {
                 && !label.starts_with('-')
                 && !label.ends_with('-')
         };
-        // A star stands for one label, the first.
+        // A wildcard is allowed only as the first label.
         let labels = name.strip_prefix("*.").unwrap_or(&name);
         if name.len() > 253 || !labels.split('.').all(is_label) {
             return Err(

@@ -1,6 +1,6 @@
-//! TLS as settings ask for it: files of certificates and keys, read, checked and read again when they change.
+//! Loads and validates the TLS certificate and key files, and reloads them when they change.
 //!
-//! It makes configurations and holds no connections: the shards and HTTP do, and take what stands in these.
+//! This module only builds configurations. The shards and the HTTP server use them and own the connections.
 
 mod authorities;
 pub mod certificate;
@@ -38,26 +38,26 @@ use self::renewal::Watch;
 pub use self::standing::Standing;
 use self::verify::{Judge, Whom};
 
-/// The files for TLS, and whether connections may do without.
+/// The TLS files, and whether plaintext connections are allowed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TlsSettings {
-    /// The node's certificate and those that vouch for it, as PEM, or PKCS12 with the key.
+    /// The node's certificate chain, as PEM, or as PKCS12 with the key.
     pub certificate: PathBuf,
-    /// Its key; none where that stands in the same file.
+    /// The private key, or `None` if it is in the certificate file.
     pub key: Option<PathBuf>,
     /// The password of the key.
     pub password: Option<PathBuf>,
-    /// Authorities of which clients need a certificate; any client is served without.
+    /// The CAs that must have signed client certificates. If unset, clients need no certificate.
     pub client_authorities: Option<PathBuf>,
-    /// Authorities of which other nodes need a certificate; nodes speak without TLS otherwise.
+    /// The CAs that must have signed the certificates of other nodes. If unset, nodes communicate without TLS.
     pub node_authorities: Option<PathBuf>,
-    /// Whether nobody is served without TLS, but for Kafka clients at a port of their own.
+    /// Whether TLS is required, except for Kafka clients on a separate port.
     pub is_required: bool,
 }
 
 impl TlsSettings {
-    /// TLS for all who want it, with a certificate and key that stand in one file.
+    /// Creates settings for optional TLS, with the certificate and key in one file.
     #[must_use]
     pub const fn new(certificate: PathBuf) -> Self {
         Self {
@@ -71,16 +71,17 @@ impl TlsSettings {
     }
 }
 
-/// What does the cryptography.
+/// Returns the cryptography provider.
 #[expect(
     deprecated,
-    reason = "ring has no keys against quantum computers, and takes half as long to build as what has"
+    reason = "ring has no post-quantum key exchange, but builds in half the time of the provider that has"
 )]
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-/// Configurations for all connections of a node. They stay the same for as long as it runs, and what they refer to is renewed in place.
+/// The TLS configurations for all connections of a node. They last as long as the node runs; the certificates they refer to are renewed in
+/// place.
 #[derive(Debug)]
 pub struct Tls {
     settings: TlsSettings,
@@ -88,7 +89,7 @@ pub struct Tls {
     provider: Arc<CryptoProvider>,
     in_use: Arc<InUse>,
     clients: Arc<ServerConfig>,
-    /// The same where clients without a certificate may log in instead.
+    /// Like `clients`, but a client without a certificate may log in instead.
     clients_or_logins: Arc<ServerConfig>,
     http: Arc<ServerConfig>,
     nodes: Option<NodeTls>,
@@ -97,20 +98,20 @@ pub struct Tls {
     standing: Standing,
 }
 
-/// How nodes speak with each other. Both ends show a certificate that is made out for a node; [`node_of`] says for which.
+/// The TLS configurations between nodes. Both ends present a node certificate; [`node_of`] returns its node.
 #[derive(Clone, Debug)]
 pub struct NodeTls {
-    /// For those who connect here.
+    /// For inbound connections.
     pub server: Arc<ServerConfig>,
-    /// For connections to others. Names of hosts are not checked, so that any will do.
+    /// For outbound connections. Host names are not verified, so any name works.
     pub client: Arc<ClientConfig>,
 }
 
 impl Tls {
-    /// Reads the files.
+    /// Loads the files.
     ///
     /// # Errors
-    /// What is wrong with which of them, and what to do.
+    /// Returns an error that names the file, the problem and the remedy.
     pub fn load(settings: &TlsSettings, node: NodeId, now: TimestampMs) -> Result<Self, TlsError> {
         let provider = provider();
         let files = Files::read(settings)?;
@@ -124,7 +125,8 @@ impl Tls {
             let algorithms = provider.signature_verification_algorithms;
             Arc::new(Judge { whom, in_use: Arc::clone(&in_use), algorithms })
         };
-        // Whoever comes back is not asked for his certificate again, which may count no longer: so only those come back who need none.
+        // A resumed session skips the client certificate, which may no longer be valid. So sessions resume only if clients need no
+        // certificate.
         let tickets = match settings.client_authorities {
             Some(_) => None,
             None => Some(Ticketer::new().expect("the provider has random numbers")),
@@ -175,35 +177,37 @@ impl Tls {
         })
     }
 
-    /// For the listeners of Kafka and native clients.
+    /// Returns the configuration for the Kafka and native listeners.
     #[must_use]
     pub fn server(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.clients)
     }
 
-    /// For the same listeners where clients without a certificate may log in instead, which the shards look after.
+    /// Returns the configuration for the client listeners if a client without a certificate may log in instead. The shards enforce that
+    /// login.
     pub fn server_with_logins(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.clients_or_logins)
     }
 
-    /// For HTTP, which looks itself whether a client has shown a certificate where one is needed: probes have none.
+    /// Returns the configuration for HTTP. The HTTP server checks for a required client certificate itself, because probes have none.
     pub fn http(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.http)
     }
 
-    /// For other nodes; none where nobody vouches for those.
+    /// Returns the configurations between nodes, or `None` if no node CA is set.
     #[must_use]
     pub const fn nodes(&self) -> Option<&NodeTls> {
         self.nodes.as_ref()
     }
 
-    /// For connections of this node to its own listeners, wherever they are and whatever its certificate is made out for.
+    /// Returns the configuration for connections to this node's own listeners, regardless of their addresses and the names in the
+    /// certificate.
     #[must_use]
     pub fn itself(&self) -> Arc<ClientConfig> {
         Arc::clone(&self.itself)
     }
 
-    /// Whether nobody is served without TLS, but for Kafka clients at a port of their own.
+    /// Returns whether TLS is required, except for Kafka clients on a separate port.
     #[must_use]
     pub const fn is_required(&self) -> bool {
         self.settings.is_required
@@ -214,13 +218,13 @@ impl Tls {
         self.settings.client_authorities.is_some()
     }
 
-    /// How the certificate stands, for those who tell of it.
+    /// Returns the certificate's status, for reporting.
     pub fn standing(&self) -> Standing {
         self.standing.clone()
     }
 }
 
-/// The files that settings name, as they were read together.
+/// The contents of the configured files, read together.
 #[derive(Debug)]
 struct Files {
     certificate: Found,
@@ -248,7 +252,7 @@ impl Files {
             .chain([key, password, client_authorities, node_authorities].into_iter().flatten())
     }
 
-    /// What they hold, if all of it can be used.
+    /// Parses the files. Fails unless all of them are usable.
     fn load(&self, provider: &Arc<CryptoProvider>, node: NodeId, now: Moment) -> Result<Loaded, TlsError> {
         let Self { certificate, key, password, client_authorities, node_authorities } = self;
         let files = IdentityFiles { certificate, key: key.as_ref(), password: password.as_ref() };
@@ -270,7 +274,7 @@ impl Files {
     }
 
     fn warn_of_open_ones(&self) {
-        // Where the key stands with the certificate, that file is as secret.
+        // If the key is in the certificate file, that file is secret too.
         let secret =
             self.key.iter().chain(&self.password).chain(self.key.is_none().then_some(&self.certificate));
         for file in secret.filter(|file| file.is_open_to_all) {
@@ -280,7 +284,7 @@ impl Files {
     }
 }
 
-/// The node that the certificate is made out for, if nodes know each other by theirs. What is wrong with the files is told by
+/// Returns the node that the certificate was issued for, if nodes authenticate with certificates. Problems with the files are reported by
 /// [`Tls::load`].
 pub fn certified_node(settings: &TlsSettings, now: TimestampMs) -> Option<NodeId> {
     let Files { certificate, key, password, node_authorities, .. } = Files::read(settings).ok()?;
@@ -288,7 +292,7 @@ pub fn certified_node(settings: &TlsSettings, now: TimestampMs) -> Option<NodeId
     node_authorities.and(Identity::of(files, &provider(), Moment::from(now)).ok()?.about.node)
 }
 
-/// Whether other nodes would take the certificate for that of this one.
+/// Checks that other nodes would accept the certificate as this node's.
 fn check_node(file: &Found, about: &Certificate, node: NodeId) -> Result<(), TlsError> {
     let remedy = || {
         format!(
@@ -297,7 +301,7 @@ fn check_node(file: &Found, about: &Certificate, node: NodeId) -> Result<(), Tls
         )
     };
     match about.node {
-        None => Err(file.error("other nodes cannot tell whose certificate it is", remedy())),
+        None => Err(file.error("the certificate does not identify a node", remedy())),
         Some(other) if other != node => Err(file.error(
             format_args!("the certificate is that of node {other}, and this is node {node}"),
             format!("start that node with --node-id {other}, or {}", remedy()),

@@ -1,4 +1,4 @@
-//! PEM as people, editors and other systems leave it: with marks, other line ends, indents, and text around it.
+//! A lenient PEM parser that accepts byte order marks, any line endings, indentation and surrounding text.
 
 use base64::Engine;
 use base64::alphabet::STANDARD;
@@ -10,27 +10,27 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
-/// What stands between two lines of dashes.
+/// One PEM block, between its BEGIN and END lines.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Section {
-    /// What it says it is, as in `CERTIFICATE`.
+    /// The label, such as `CERTIFICATE`.
     pub(super) label: String,
-    /// Whether it is locked in the way of before PKCS#8, which its own headers tell.
+    /// Whether the headers show that the block uses the legacy encryption from before PKCS#8.
     pub(super) is_locked_by_headers: bool,
     pub(super) der: Vec<u8>,
 }
 
 impl Section {
-    /// Whether it is a certificate; the second word is that of old programs.
+    /// Returns whether the block is a certificate. Old programs write the second label.
     pub(super) fn is_certificate(&self) -> bool {
         ["CERTIFICATE", "X509 CERTIFICATE"].contains(&self.label.as_str())
     }
 }
 
-/// The sections of a file, in order. One without any has none.
+/// Returns the blocks of a file in order. There may be none.
 ///
 /// # Errors
-/// Which of them is broken.
+/// Returns an error that names the malformed block.
 pub(super) fn sections(file: &[u8]) -> Result<Vec<Section>, String> {
     let text = text_of(file);
     let mut sections = Vec::new();

@@ -1,5 +1,5 @@
-//! New certificates in the same files: taken when all of them fit together. Contents are compared, since whoever replaces files may do so
-//! in ways that no event tells, as with links.
+//! Reloads the TLS files when they change and are consistent with each other. Contents are compared, because some ways of replacing a file,
+//! such as switching a symlink, raise no event.
 
 use std::sync::PoisonError;
 
@@ -9,14 +9,14 @@ use ringmain_wire::ids::TimestampMs;
 use super::certificate::Moment;
 use super::{Files, Tls, TlsError};
 
-/// Tells contents of all files apart, without keeping secrets.
+/// Identifies the contents of all files without retaining secrets.
 type Digest = [u8; 32];
 
-/// What was found when it was looked.
+/// The results of previous checks of the files.
 #[derive(Debug)]
 pub(super) struct Watch {
     taken: Digest,
-    /// What cannot be used. Whoever replaces several files is in the middle of that at first.
+    /// Contents that cannot be used. At first this may only mean that several files are still being replaced.
     refused: Option<Refused>,
 }
 
@@ -31,7 +31,7 @@ impl Watch {
         Self { taken: digest_of(files), refused: None }
     }
 
-    /// Notes what cannot be used; whether that is to be told, which it is once, and when it has not changed since it was looked before.
+    /// Records unusable contents and returns whether to log them. They are logged once, when they are unchanged since the previous check.
     fn refuse(&mut self, found: Digest) -> bool {
         match &mut self.refused {
             Some(refused) if refused.found == found => !std::mem::replace(&mut refused.is_told, true),
@@ -44,7 +44,7 @@ impl Watch {
 }
 
 impl Tls {
-    /// Looks at the files again, and takes what has changed; to be called every few seconds.
+    /// Checks the files again and loads any change. Must be called every few seconds.
     pub fn look(&self, now: TimestampMs) {
         let now = Moment::from(now);
         let mut watch = self.watch.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,4 +1,4 @@
-//! ECDSA keys as Java writes them: without the public half, which ring wants to see. The certificate has it.
+//! Completes ECDSA keys as Java writes them: without the public key, which ring requires. The public key is taken from the certificate.
 
 use pkcs8::PrivateKeyInfoRef;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -7,10 +7,10 @@ const INTEGER_ONE: [u8; 3] = [2, 1, 1];
 const OCTETS: u8 = 4;
 const BITS: u8 = 3;
 const SEQUENCE: u8 = 0x30;
-/// Where RFC 5915 has the public key.
+/// The tag of the public key in RFC 5915.
 const PUBLIC_KEY: u8 = 0xa1;
 
-/// The same key with the public half of each of these certificates: one of them may be its own, which ring finds out.
+/// Returns the key combined with the public key of each certificate. ring then determines which one matches, if any.
 pub(super) fn completed(
     key: &PrivateKeyDer<'_>,
     certificates: &[CertificateDer<'_>],
@@ -26,7 +26,7 @@ pub(super) fn completed(
     points.filter_map(move |point| Some(PrivateKeyDer::Sec1(whole(secret.as_ref()?, &point).into())))
 }
 
-/// The number that is the private key.
+/// Extracts the private scalar.
 fn secret_of(pkcs8: &[u8]) -> Option<Vec<u8>> {
     let key = PrivateKeyInfoRef::try_from(pkcs8).ok()?;
     let [SEQUENCE, _, rest @ ..] = key.private_key.as_bytes() else { return None };
@@ -39,7 +39,7 @@ fn whole(secret: &[u8], point: &[u8]) -> Vec<u8> {
     tagged(SEQUENCE, &[&INTEGER_ONE[..], &tagged(OCTETS, secret), &public].concat())
 }
 
-/// DER with a tag; none of this is longer than 255 bytes for curves that ring knows, and others it refuses.
+/// Encodes a tagged DER value. Contents never exceed 255 bytes for the curves that ring supports, and it rejects other curves.
 fn tagged(tag: u8, contents: &[u8]) -> Vec<u8> {
     let length = contents.len() as u8;
     let head = if length < 0x80 { vec![tag, length] } else { vec![tag, 0x81, length] };

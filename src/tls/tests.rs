@@ -69,7 +69,7 @@ fn an_authority_is_used_again_with_its_own_key() {
     assert!(told.contains("another certificate"), "{told}");
     assert!(
         Authority::read(&read("second.pem"), &read("second.key"))
-            .is_err_and(|told| told.contains("no authority"))
+            .is_err_and(|told| told.contains("not a CA certificate"))
     );
 }
 
@@ -233,7 +233,7 @@ fn files_that_cannot_be_used_are_told_with_what_to_do() {
         ("ec.crt.pem", Some("rsa.pkcs1.pem"), None, "the key in it belongs to another certificate"),
         ("ec.crt.pem", None, None, "it holds a certificate and no key; name the key with --tls-key"),
         ("ec.crt.pem", Some("ec.enc.pem"), None, "the key has a password; write that into a file"),
-        ("ec.crt.pem", Some("ec.enc.pem"), Some("other"), "the key does not open with that password"),
+        ("ec.crt.pem", Some("ec.enc.pem"), Some("other"), "the password does not decrypt the key"),
         ("ec.crt.pem", Some("ec.enc.pem"), Some("\nother"), "its first line is empty"),
         ("ec.crt.pem", Some("ec.legacy.pem"), Some(PASSWORD), "its password was set in an outdated way"),
         (
@@ -243,7 +243,7 @@ fn files_that_cannot_be_used_are_told_with_what_to_do() {
             "it is DER, not PEM; write it as PEM: openssl x509 -inform der",
         ),
         ("ec.p12", None, None, "it has a password; "),
-        ("ec.p12", None, Some("other"), "its password is another one; "),
+        ("ec.p12", None, Some("other"), "the password is wrong; "),
         ("ec.p12", Some("ec.sec1.pem"), Some(PASSWORD), "; leave --tls-key out"),
     ] {
         let told = of_fixtures(&desk, certificate, key, password).unwrap_err();
@@ -280,7 +280,7 @@ fn only_authorities_are_trusted() {
     let desk = Desk::new();
     let mut settings = desk.settings("localhost", None);
     for (file, words) in
-        [("node.pem", "is that of no authority"), ("node.key", "it holds a key and no certificate")]
+        [("node.pem", "is not a CA certificate"), ("node.key", "it holds a key and no certificate")]
     {
         settings.client_authorities = Some(desk.path(file));
         let told = load(&settings).unwrap_err().to_string();

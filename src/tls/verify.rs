@@ -1,4 +1,4 @@
-//! Who is believed at the other end of a connection. What decides that is looked up at each handshake, so that new files count at once.
+//! Verifies peer certificates. The trusted authorities are looked up for each handshake, so new files take effect immediately.
 
 use std::sync::Arc;
 
@@ -11,18 +11,18 @@ use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, 
 use super::certificate::{Moment, node_of};
 use super::in_use::InUse;
 
-/// Who has to be at the other end.
+/// The kind of peer that is expected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Whom {
-    /// Whoever has a certificate of the authorities for clients, and without one if that is not demanded.
+    /// A client with a certificate from the client authorities, or with none if none is required.
     Client { is_demanded: bool },
-    /// A node of the cluster. Where it is does not matter.
+    /// A node of the cluster, at any address.
     Node,
     /// This node.
     Itself,
 }
 
-/// Looks at certificates.
+/// A certificate verifier.
 #[derive(Debug)]
 pub(super) struct Judge {
     pub(super) whom: Whom,
@@ -41,11 +41,11 @@ impl Judge {
         let in_use = self.in_use.get();
         let moment = Moment(i64::try_from(now.as_secs()).unwrap_or(i64::MAX));
         let authorities = match self.whom {
-            // HTTP asks the shards in its own name.
+            // The HTTP gateway connects to the shards with the node's own certificate.
             Whom::Client { .. } | Whom::Itself if in_use.is_own(certificate, moment) => return Ok(()),
             Whom::Itself => None,
             Whom::Client { .. } => in_use.clients.as_ref(),
-            // Clients may have theirs from the same authority.
+            // Client certificates may come from the same authority.
             Whom::Node => in_use.nodes.as_ref().filter(|_| node_of(certificate).is_some()),
         };
         authorities.ok_or(STRANGER)?.verify_client_cert(certificate, others, now).map(drop)
@@ -58,7 +58,7 @@ impl ClientCertVerifier for Judge {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        // They may change, and clients then show what they have.
+        // The authorities may change. Without hints, clients present the certificate they have.
         &[]
     }
 

@@ -1,4 +1,4 @@
-//! The unit in which everything is written: no two writes ever touch the same block.
+//! The block, which is the unit of all writes. No two writes ever touch the same block.
 
 use bytes::BytesMut;
 
@@ -19,13 +19,13 @@ pub const fn is_whole_blocks(bytes: u64) -> bool {
     bytes.is_multiple_of(BLOCK_BYTES as u64)
 }
 
-/// Whether nothing was ever written there, as far as can be seen.
+/// Returns whether all bytes are zero, as if never written.
 pub(crate) fn is_zero(bytes: &[u8]) -> bool {
     const ZEROES: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
     bytes.chunks(BLOCK_BYTES).all(|block| block == &ZEROES[..block.len()])
 }
 
-/// `bytes` zeroes that start on a block boundary.
+/// Returns `bytes` zeroes that start on a block boundary.
 #[must_use]
 pub fn aligned_zeroes(bytes: usize) -> BytesMut {
     let mut buffer = BytesMut::zeroed(bytes + BLOCK_BYTES);
@@ -35,7 +35,7 @@ pub fn aligned_zeroes(bytes: usize) -> BytesMut {
     aligned
 }
 
-/// An empty buffer that starts on a block boundary and takes `bytes` without moving.
+/// Returns an empty buffer that starts on a block boundary and holds `bytes` without reallocating.
 #[must_use]
 pub fn aligned_room(bytes: usize) -> BytesMut {
     let mut buffer = BytesMut::with_capacity(bytes + BLOCK_BYTES);

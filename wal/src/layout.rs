@@ -1,4 +1,4 @@
-//! Little-endian fields at fixed places, and a bounded reader for lists of them.
+//! Little-endian fields at fixed offsets, and a bounds-checked reader for lists of them.
 
 use ringmain_wire::ids::{Offset, TimestampMs};
 
@@ -8,7 +8,7 @@ pub(crate) fn put(bytes: &mut [u8], place: usize, field: &[u8]) {
     bytes[place..place + field.len()].copy_from_slice(field);
 }
 
-/// Appends the number of items of a list, as [`Reader::list`] takes it.
+/// Appends a list's item count in the format that [`Reader::list`] reads.
 pub(crate) fn put_count(out: &mut Vec<u8>, count: usize) {
     let count = u32::try_from(count).expect("lists are far below 4 billion items");
     out.extend_from_slice(&count.to_le_bytes());
@@ -40,7 +40,7 @@ pub(crate) fn u64_at(bytes: &[u8], place: usize) -> u64 {
     u64::from_le_bytes(array(bytes, place))
 }
 
-/// Takes fields from the front of `bytes`; what is not there is `None`, never a panic.
+/// Reads fields from the front of `bytes`. Missing bytes yield `None`, never a panic.
 pub(crate) struct Reader<'a> {
     bytes: &'a [u8],
 }
@@ -84,13 +84,13 @@ impl<'a> Reader<'a> {
         self.i64().map(TimestampMs)
     }
 
-    /// A count of items of at least `item_bytes` each; `None` when what remains cannot hold as many.
+    /// Reads a count of items of at least `item_bytes` each. Returns `None` if the remaining bytes cannot hold that many.
     fn count(&mut self, item_bytes: usize) -> Option<usize> {
         let count = self.u32()? as usize;
         (count.checked_mul(item_bytes)? <= self.bytes.len()).then_some(count)
     }
 
-    /// A counted list of items of at least `item_bytes` each, every one of which `item` takes.
+    /// Reads a counted list of items of at least `item_bytes` each, calling `item` for each one.
     pub(crate) fn list<T>(
         &mut self,
         item_bytes: usize,
@@ -99,7 +99,7 @@ impl<'a> Reader<'a> {
         (0..self.count(item_bytes)?).map(|_| item(self)).collect()
     }
 
-    /// What was not taken.
+    /// Returns the unread bytes.
     pub(crate) fn rest(self) -> &'a [u8] {
         self.bytes
     }

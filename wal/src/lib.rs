@@ -1,7 +1,7 @@
-//! The log of one core as logic without IO: group commit, the formats on disk, recovery.
+//! The write-ahead log of one shard as logic without IO: group commit, on-disk formats and recovery.
 //!
-//! Must never import: sockets, files, clocks, randomness, threads, any member of this workspace but `ringmain-wire`.
-//! It asks for reads and writes and is told how they went; what is performed, when and by what is its owner's matter.
+//! Must never import: sockets, files, clocks, randomness, threads, any member of this workspace but `ringmain-wire`. The crate requests
+//! reads and writes and receives their results. Its owner decides when and how they are performed.
 
 pub mod block;
 pub mod checkpoint;

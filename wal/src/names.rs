@@ -4,19 +4,19 @@ use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, TopicId};
 
 use crate::group::{Generation, LogId};
 
-/// Where the partitions' directories lie.
+/// The directory that contains the partitions' directories.
 pub const PARTITIONS_DIRECTORY: &str = "partitions";
 
-/// In the names of a segment that shares its file.
+/// Marks the file names of a linked segment.
 const SHARED: &str = "shared";
 
-/// Where file `number` of one log of one generation lives: `logs/0000000007-0003-000012.log`.
+/// Returns the path of file `number` of a log and generation: `logs/0000000007-0003-000012.log`.
 #[must_use]
 pub fn log_file_name(generation: Generation, log: LogId, number: u32) -> String {
     format!("logs/{:010}-{:04}-{number:06}.log", generation.0, log.0)
 }
 
-/// What a log file is called once it is void, until it is used again: `logs/0000000007-0003-000012.spare`.
+/// Returns the path of an obsolete log file that is kept for reuse: `logs/0000000007-0003-000012.spare`.
 #[must_use]
 pub fn spare_file_name(generation: Generation, log: LogId, number: u32) -> String {
     format!("logs/{:010}-{:04}-{number:06}.spare", generation.0, log.0)
@@ -40,7 +40,7 @@ pub fn parse_log_file_name(name: &str) -> Option<(Generation, LogId, u32)> {
     (log_file_name(generation, log, number) == name).then_some((generation, log, number))
 }
 
-/// Where the segments of a partition lie: `partitions/00010203-0405-0607-0809-0a0b0c0d0e0f-12`.
+/// Returns the directory of a partition's segments: `partitions/00010203-0405-0607-0809-0a0b0c0d0e0f-12`.
 #[must_use]
 pub fn partition_directory(partition: PartitionId) -> String {
     format!("{PARTITIONS_DIRECTORY}/{}", directory_name(partition))
@@ -61,50 +61,50 @@ fn directory_name(PartitionId { topic, index }: PartitionId) -> String {
     format!("{topic}-{index}")
 }
 
-/// What tells the files of a segment from those of others of its partition.
+/// Identifies a segment's files within its partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SegmentName {
     /// Offset of its first record.
     pub base: Offset,
-    /// 0 as it was settled; compaction writes what lies there anew, each time under the next number.
+    /// 0 for a flushed segment. Each rewrite by compaction increments it.
     pub revision: u32,
-    /// Its file is a former log file, which it [shares](crate::segment::shared) with other partitions.
+    /// Whether the segment is a linked log file, which it [shares](crate::segment::shared) with other partitions.
     pub is_shared: bool,
 }
 
 impl From<Offset> for SegmentName {
-    /// The segment as it was settled.
+    /// Returns the name of the flushed segment at `base`.
     fn from(base: Offset) -> Self {
         Self { base, revision: 0, is_shared: false }
     }
 }
 
-/// The files of a segment, and what may be left of one.
+/// The kinds of files that belong to a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SegmentPart {
     /// The batches.
     Data,
-    /// Where to find them.
+    /// The index of the batches.
     Index,
-    /// Batches that no segment of their partition holds, kept for whoever repairs it.
+    /// Batches that no segment of their partition holds, kept for manual repair.
     Stray,
 }
 
-/// Where a segment of a partition lies: `partitions/…-12/00000000000000004711.log`, `….2.log` once it was compacted
-/// twice, and `….shared` where it shares its file.
+/// Returns the path of a segment: `partitions/…-12/00000000000000004711.log`, `….2.log` after two compactions, or `….shared` if it is
+/// linked.
 #[must_use]
 pub fn segment_file_name(partition: PartitionId, segment: impl Into<SegmentName>) -> String {
     file_name(partition, segment.into(), SegmentPart::Data)
 }
 
-/// Where the index of a segment of a partition lies: `partitions/…-12/00000000000000004711.index`.
+/// Returns the path of a segment's index: `partitions/…-12/00000000000000004711.index`.
 #[must_use]
 pub fn index_file_name(partition: PartitionId, segment: impl Into<SegmentName>) -> String {
     file_name(partition, segment.into(), SegmentPart::Index)
 }
 
-/// Where a file of batches is kept that had this name and that no segment of its damaged partition is:
-/// `partitions/…-12/00000000000000004711.stray`. Out of the way: a segment that begins there may come.
+/// Returns the path to which a file of batches is moved if it is not a segment of its damaged partition:
+/// `partitions/…-12/00000000000000004711.stray`. This frees the name for a new segment with that base.
 #[must_use]
 pub fn stray_file_name(partition: PartitionId, segment: impl Into<SegmentName>) -> String {
     file_name(partition, segment.into(), SegmentPart::Stray)
@@ -114,8 +114,8 @@ fn file_name(partition: PartitionId, segment: SegmentName, part: SegmentPart) ->
     format!("{}/{}", partition_directory(partition), segment_name(segment, part))
 }
 
-/// The file of a segment that has this name within its partition's directory; `None` for anything that
-/// [`segment_file_name`], [`index_file_name`] and [`stray_file_name`] would not have written.
+/// Parses a file name within a partition's directory. Returns `None` for any name that [`segment_file_name`], [`index_file_name`] and
+/// [`stray_file_name`] would not produce.
 #[must_use]
 pub fn parse_segment_name(name: &str) -> Option<(SegmentName, SegmentPart)> {
     let (stem, extension) = name.rsplit_once('.')?;
@@ -139,9 +139,9 @@ fn segment_name(SegmentName { base, revision, is_shared }: SegmentName, part: Se
         SegmentPart::Index => "index",
         SegmentPart::Stray => "stray",
     };
-    // An offset has at most 19 digits; 20 are Kafka's width. Kafka's tools take what stands before the first point.
+    // An offset has at most 19 digits; Kafka pads to 20. Kafka's tools parse what precedes the first dot.
     match revision {
-        // Not `.log`, which tools would take for batches back to back.
+        // Not `.log`, which tools would read as consecutive batches.
         _ if is_shared && part == SegmentPart::Data => format!("{base:020}.{SHARED}"),
         _ if is_shared => format!("{base:020}.{SHARED}.{extension}"),
         0 => format!("{base:020}.{extension}"),

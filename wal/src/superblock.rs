@@ -1,8 +1,8 @@
-//! The superblock: whose data directory this is, and which generation wrote it last.
+//! The superblock, which identifies a data directory and records the generation that last wrote it.
 //!
-//! Two slots of a block each lie in one file and are written in turn, so that a write cut short leaves the other. The
-//! last four bytes of a slot are the CRC-32C of all before them, in every format version, so that a newer version can be
-//! told from damage. Integers are little endian.
+//! One file holds two slots of one block each, which are written alternately, so that a torn write leaves the other intact. In every format
+//! version, the last four bytes of a slot are the CRC-32C of the rest, so that a newer version can be distinguished from corruption.
+//! Integers are little endian.
 
 use core::fmt;
 
@@ -21,27 +21,27 @@ pub const FORMAT_VERSION: u32 = 1;
 const MAGIC: [u8; 8] = *b"RINGMAIN";
 const CRC_PLACE: usize = SLOT_BYTES - 4;
 
-/// What a data directory says about itself. View: node.
+/// The identity and current generation of a data directory. View: node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Superblock {
     /// The cluster that the node belongs to.
     pub cluster_id: [u8; 16],
     /// The node.
     pub node_id: NodeId,
-    /// Names this directory for its whole life: a wiped or replaced disk has another.
+    /// Identifies this directory for its whole life. A wiped or replaced disk gets a new ID.
     pub disk_id: [u8; 16],
-    /// The directory's secret, drawn with its id.
+    /// The directory's secret, generated together with its ID.
     pub log_salt: LogSalt,
-    /// The current start of the node; logs of lower ones are only read.
+    /// The node's current generation. Logs of earlier ones are read-only.
     pub generation: Generation,
-    /// Logs that the generation writes, one a shard.
+    /// Number of logs that this generation writes, one per shard.
     pub shards: u16,
     /// Number of this write of the superblock; its parity is the slot.
     pub write_number: u64,
 }
 
 impl Superblock {
-    /// The same with the next write number, for the other slot.
+    /// Returns a copy with the next write number, which goes into the other slot.
     #[must_use]
     pub fn successor(&self) -> Self {
         Self { write_number: self.write_number + 1, ..self.clone() }
@@ -59,7 +59,7 @@ impl Superblock {
         1 - self.slot()
     }
 
-    /// The bytes of [`Self::slot`].
+    /// Encodes the superblock as the contents of [`Self::slot`].
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = vec![0; SLOT_BYTES];
@@ -78,12 +78,12 @@ impl Superblock {
     }
 }
 
-/// Why a data directory has no superblock that can be used.
+/// The reason why a data directory has no usable superblock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SuperblockError {
     /// Nothing was ever written: both slots are zero.
     Empty,
-    /// Something else than a superblock was written.
+    /// The file holds something other than a superblock.
     WrongMagic,
     /// Neither slot is intact.
     Damaged,
@@ -109,13 +109,13 @@ impl fmt::Display for SuperblockError {
 
 impl core::error::Error for SuperblockError {}
 
-/// The newest intact superblock of the two slots, as they were read.
+/// Returns the newest intact superblock of the two slots.
 ///
-/// One damaged slot is what a write cut short leaves, so it is no error; but it may also have been the newer one that
-/// rotted. The caller must therefore refuse a generation older than that of any log file it finds.
+/// One damaged slot is not an error, because a torn write leaves one. However, the newer slot may also have become corrupt, so the caller
+/// must reject a generation older than that of any log file it finds.
 ///
 /// # Errors
-/// When neither slot can be used, or a newer version has written either.
+/// Returns an error if neither slot is usable, or a newer version has written either.
 pub fn choose(slot_a: &[u8], slot_b: &[u8]) -> Result<Superblock, SuperblockError> {
     match (decode(slot_a, 0), decode(slot_b, 1)) {
         (Err(newer @ SuperblockError::NewerFormat { .. }), _)
@@ -130,11 +130,10 @@ pub fn choose(slot_a: &[u8], slot_b: &[u8]) -> Result<Superblock, SuperblockErro
     }
 }
 
-/// The superblock in slot `slot`, 0 or 1, as it was read. One that is damaged is what a write cut short leaves, or rot: only
-/// [`choose`] says what that means.
+/// Decodes the superblock in slot `slot`, 0 or 1. Damage may be a torn write or corruption; only [`choose`] decides what it means.
 ///
 /// # Errors
-/// When the slot cannot be used.
+/// Returns an error if the slot is unusable.
 pub fn decode(bytes: &[u8], slot: usize) -> Result<Superblock, SuperblockError> {
     if bytes.iter().all(|&byte| byte == 0) {
         return Err(SuperblockError::Empty);
@@ -158,7 +157,7 @@ pub fn decode(bytes: &[u8], slot: usize) -> Result<Superblock, SuperblockError> 
         shards: u16_at(bytes, 68),
         write_number: u64_at(bytes, 56),
     };
-    // Intact but in the other's place: the disk has put the write where it does not belong.
+    // An intact superblock in the wrong slot means that the disk misdirected a write.
     if superblock.slot() == slot { Ok(superblock) } else { Err(SuperblockError::Damaged) }
 }
 

@@ -1,20 +1,20 @@
-//! Who reads what, in the form that Kafka's consumers share: so members of both protocols can be in one group.
+//! Encodes subscriptions and assignments in Kafka's consumer protocol, so that native and Kafka consumers can be in one group.
 //!
-//! Every member tells the leader its topics (`ConsumerProtocolSubscription`), the leader tells every member its partitions
-//! (`ConsumerProtocolAssignment`). Both are written in version 0, which all clients read, and read in any: what later versions add
-//! stands behind. Only a member that keeps partitions while it joins needs version 1 to say so.
+//! Every member sends the leader its topics (`ConsumerProtocolSubscription`), and the leader sends every member its partitions
+//! (`ConsumerProtocolAssignment`). Both are written in version 0, which all clients read. Any version can be read, because later ones only
+//! append fields. Only a member that keeps partitions while it joins needs version 1 to report them.
 
 use std::collections::BTreeMap;
 
 use crate::ids::PartitionIndex;
 
-/// The kind of group whose members speak this.
+/// The protocol type of groups that use this protocol.
 pub const PROTOCOL_TYPE: &str = "consumer";
 
 /// Partitions by topic.
 pub type Shares = BTreeMap<String, Vec<PartitionIndex>>;
 
-/// What a member says about itself.
+/// Encodes a member's subscription.
 pub fn encode_subscription<'a>(topics: impl ExactSizeIterator<Item = &'a str>) -> Vec<u8> {
     let mut bytes = 0_i16.to_be_bytes().to_vec();
     put_count(&mut bytes, topics.len());
@@ -23,7 +23,7 @@ pub fn encode_subscription<'a>(topics: impl ExactSizeIterator<Item = &'a str>) -
     bytes
 }
 
-/// The same of a native member that reads on in `kept` while it joins.
+/// Encodes the subscription of a native member that keeps consuming `kept` while it joins.
 pub fn encode_keeping<'a>(topics: impl ExactSizeIterator<Item = &'a str>, kept: &Shares) -> Vec<u8> {
     let mut bytes = 1_i16.to_be_bytes().to_vec();
     put_count(&mut bytes, topics.len());
@@ -34,7 +34,8 @@ pub fn encode_keeping<'a>(topics: impl ExactSizeIterator<Item = &'a str>, kept: 
     bytes
 }
 
-/// The inverse; `None` for any other member: what that says it owns, it may have given back.
+/// The inverse of `encode_keeping`. Returns `None` for any other member, which may already have revoked the partitions that it reports as
+/// owned.
 pub fn decode_kept(bytes: &[u8]) -> Option<Shares> {
     let mut reader = Reader::behind_version(bytes)?;
     for _ in 0..reader.number()? {
@@ -43,24 +44,25 @@ pub fn decode_kept(bytes: &[u8]) -> Option<Shares> {
     if reader.bytes()? == KEEPING { reader.shares() } else { None }
 }
 
-/// The topics that a member reads; `None` if that is no subscription.
+/// Decodes the topics that a member subscribes to. Returns `None` if the bytes are not a subscription.
 pub fn decode_subscription(bytes: &[u8]) -> Option<Vec<&str>> {
     let mut reader = Reader::behind_version(bytes)?;
     (0..reader.number()?).map(|_| reader.text()).collect()
 }
 
-/// What a member has and reads on while it joins; nothing where it does not say so. `None` if that is no subscription.
+/// Decodes the partitions that a member owns and keeps consuming while it joins; empty if it reports none. Returns `None` if the bytes are
+/// not a subscription.
 pub fn decode_owned(bytes: &[u8]) -> Option<Shares> {
     let mut reader = Reader::behind_version(bytes)?;
     for _ in 0..reader.number()? {
         reader.text()?;
     }
     reader.bytes()?;
-    // Some clients name a version whose fields they leave out.
+    // Some clients declare a version whose fields they omit.
     if bytes.starts_with(&[0, 0]) || reader.0.is_empty() { Some(Shares::new()) } else { reader.shares() }
 }
 
-/// What a member is to read.
+/// Encodes a member's assignment.
 pub fn encode_assignment<'a>(
     shares: impl ExactSizeIterator<Item = (&'a str, &'a [PartitionIndex])>,
 ) -> Vec<u8> {
@@ -70,7 +72,7 @@ pub fn encode_assignment<'a>(
     bytes
 }
 
-/// The inverse; `None` if that is no assignment. No bytes at all are one of nothing.
+/// Decodes an assignment. Returns `None` if the bytes are not one. Empty input is an empty assignment.
 pub fn decode_assignment(bytes: &[u8]) -> Option<Shares> {
     if bytes.is_empty() {
         return Some(Shares::new());
@@ -78,7 +80,7 @@ pub fn decode_assignment(bytes: &[u8]) -> Option<Shares> {
     Reader::behind_version(bytes)?.shares()
 }
 
-/// Tells a native member, behind its assignment, what it gets once others have given that back.
+/// Appends to a native member's assignment the partitions that it gets once others have revoked them.
 pub fn add_promised(assignment: &mut Vec<u8>, promised: &Shares) {
     put_shares(
         assignment,
@@ -86,7 +88,7 @@ pub fn add_promised(assignment: &mut Vec<u8>, promised: &Shares) {
     );
 }
 
-/// The inverse; `None` where nothing stands there.
+/// Decodes what `add_promised` appended, or returns `None` if there is nothing.
 pub fn decode_promised(assignment: &[u8]) -> Option<Shares> {
     let mut reader = Reader::behind_version(assignment)?;
     reader.shares()?;
@@ -94,16 +96,16 @@ pub fn decode_promised(assignment: &[u8]) -> Option<Shares> {
     reader.shares()
 }
 
-/// Whether an assignor has added data of its own to an assignment, which members may not do without.
+/// Returns whether an assignor has added user data to an assignment, which members may depend on.
 pub fn has_user_data(assignment: &[u8]) -> bool {
     let Some(mut reader) = Reader::behind_version(assignment) else { return false };
     reader.shares().is_some() && reader.bytes().is_some_and(|data| !data.is_empty())
 }
 
-/// A field of bytes that is null: what assignors of other clients add.
+/// A null bytes field, written for the user data that other clients' assignors fill.
 const NOTHING: [u8; 4] = (-1_i32).to_be_bytes();
 
-/// What a native member that keeps partitions has in that field.
+/// The user data of a native member that keeps partitions.
 const KEEPING: &[u8] = b"keeps";
 
 fn put_shares<'a>(
@@ -123,12 +125,12 @@ fn put_count(bytes: &mut Vec<u8>, count: usize) {
 }
 
 fn put_text(bytes: &mut Vec<u8>, text: &str) {
-    // Names of topics are far shorter than that.
+    // Topic names are far shorter than this limit.
     bytes.extend(i16::try_from(text.len()).unwrap_or(i16::MAX).to_be_bytes());
     bytes.extend(text.as_bytes());
 }
 
-/// Reads numbers and text in the order of the network. Counts are taken at their word only as far as there are bytes.
+/// Reads big-endian numbers and strings. Counts are trusted only as far as bytes remain.
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
@@ -150,7 +152,7 @@ impl<'a> Reader<'a> {
         str::from_utf8(text).ok()
     }
 
-    /// As good as empty where it is null, or where nothing follows.
+    /// Reads a bytes field. A null or missing field reads as empty.
     fn bytes(&mut self) -> Option<&'a [u8]> {
         if self.0.is_empty() {
             return Some(&[]);

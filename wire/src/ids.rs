@@ -1,10 +1,10 @@
-//! Newtypes for every number that could be swapped for another.
+//! Newtypes for all numbers that could be confused with each other.
 
 use core::fmt;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// Declares a number that is only ever compared with its own kind.
+/// Declares a numeric newtype that can be compared only with its own type.
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident($inner:ty)) => {
         $(#[$doc])*
@@ -41,7 +41,7 @@ number! {
     Offset(i64)
 }
 number! {
-    /// Number of a leader's time over a partition, as a term of Raft; never falls. View: cluster.
+    /// The number of a leader's term for a partition, as in Raft. Never decreases. View: cluster.
     LeaderEpoch(i32)
 }
 number! {
@@ -49,7 +49,7 @@ number! {
     PartitionIndex(u32)
 }
 number! {
-    /// A core of one node, from 0. View: node.
+    /// A shard, which is one core of a node, numbered from 0. View: node.
     ShardId(u16)
 }
 number! {
@@ -57,7 +57,7 @@ number! {
     NodeId(u32)
 }
 number! {
-    /// Names an idempotent producer; allocated by the cluster, never reused.
+    /// Identifies an idempotent producer. Allocated by the cluster and never reused.
     ProducerId(i64)
 }
 number! {
@@ -65,7 +65,7 @@ number! {
     ProducerEpoch(i16)
 }
 number! {
-    /// Place of a record in the stream of one producer incarnation to one partition; wraps to 0 after `i32::MAX`.
+    /// The sequence number of a record, per producer epoch and partition. Wraps to 0 after `i32::MAX`.
     ProducerSequence(i32)
 }
 number! {
@@ -77,10 +77,10 @@ impl Offset {
     /// The first offset of every partition.
     pub const ZERO: Self = Self(0);
 
-    /// The offset `records` further on.
+    /// Returns the offset `records` further on.
     ///
     /// # Panics
-    /// When the sum leaves `i64`; offsets are bounded far below by what a disk holds.
+    /// Panics if the sum overflows `i64`. Disk capacity keeps offsets far below that.
     #[inline]
     #[must_use]
     pub const fn plus(self, records: u32) -> Self {
@@ -100,7 +100,7 @@ impl ProducerSequence {
         Self((sum & 0x7fff_ffff) as i32)
     }
 
-    /// Whether it lies behind `other` on the circle of 2^31 sequences: the nearer side decides.
+    /// Returns whether this sequence precedes `other`, going by the shorter distance on the circle of 2^31 sequences.
     #[must_use]
     pub const fn is_before(self, other: Self) -> bool {
         let behind = other.0.wrapping_sub(self.0) & i32::MAX;
@@ -108,7 +108,7 @@ impl ProducerSequence {
     }
 }
 
-/// Names a topic for its whole life: a topic deleted and created again under the same name has another id.
+/// Identifies a topic for its whole life. A topic that is deleted and recreated under the same name gets a new ID.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Archive, Serialize, Deserialize)]
 #[rkyv(derive(Clone, Copy, Debug, PartialEq, Eq))]
 pub struct TopicId(pub [u8; 16]);
@@ -137,7 +137,7 @@ impl fmt::Debug for TopicId {
     }
 }
 
-/// A partition by the identity that survives renaming and re-creation of its topic.
+/// Identifies a partition by topic ID, independently of renaming or re-creating its topic.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Archive, Serialize, Deserialize,
 )]
@@ -145,7 +145,7 @@ impl fmt::Debug for TopicId {
 pub struct PartitionId {
     /// The topic.
     pub topic: TopicId,
-    /// Which of its partitions.
+    /// The partition's index within the topic.
     pub index: PartitionIndex,
 }
 

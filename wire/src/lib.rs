@@ -1,8 +1,8 @@
-//! Bytes to typed messages and back: Kafka record batches and messages, native frames, those between nodes, what the members of
-//! a consumer group tell each other, the partitioner that all clients share.
+//! Encodes and decodes the wire formats: Kafka record batches and messages, native frames, frames between nodes, and the consumer group
+//! protocol. Also has the partitioner that all clients share.
 //!
-//! Must never import: sockets, files, clocks, randomness, threads, any other member of this workspace.
-//! Every count and length that arrives is checked against the bytes that remain before anything is allocated.
+//! Must never import: sockets, files, clocks, randomness, threads, any other member of this workspace. Every received count and length is
+//! checked against the remaining bytes before anything is allocated.
 
 pub mod batch;
 pub mod consumer_protocol;

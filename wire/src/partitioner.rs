@@ -1,11 +1,11 @@
-//! The partition of a key, as Kafka's default partitioner chooses it, so that every client agrees.
+//! Maps a key to a partition as Kafka's default partitioner does, so that all clients agree.
 
 use crate::ids::PartitionIndex;
 
-/// The partition of `key` among `partitions`: Kafka's `toPositive(murmur2(key)) % partitions`.
+/// Returns the partition of `key` among `partitions`: Kafka's `toPositive(murmur2(key)) % partitions`.
 ///
 /// # Panics
-/// When `partitions` is 0.
+/// Panics if `partitions` is 0.
 pub fn partition_for_key(key: &[u8], partitions: u32) -> PartitionIndex {
     assert!(partitions > 0, "a topic has at least one partition");
     let positive = murmur2(key) as u32 & 0x7fff_ffff;

@@ -1,13 +1,13 @@
-//! Numbers of things in messages: one is told in the singular.
+//! Formats counts and sizes in messages, with the singular for one.
 
 use core::fmt::Display;
 
-/// So many things, whose name takes an s where they are several.
+/// Formats a count and a noun whose plural ends in s.
 pub fn counted<N: Copy + Display + PartialEq + From<u8>>(count: N, name: &str) -> String {
     format!("{count} {name}{}", agreeing(count, "", "s"))
 }
 
-/// The form of a word that goes with so many things.
+/// Returns the singular or plural form that agrees with `count`.
 pub fn agreeing<N: Copy + PartialEq + From<u8>>(
     count: N,
     one: &'static str,
@@ -16,7 +16,7 @@ pub fn agreeing<N: Copy + PartialEq + From<u8>>(
     if count == N::from(1_u8) { one } else { several }
 }
 
-/// A whole number with commas between its thousands.
+/// Formats an integer with thousands separators.
 pub fn grouped(number: impl Into<u128>) -> String {
     let digits = number.into().to_string();
     let mut text = String::new();
@@ -29,7 +29,7 @@ pub fn grouped(number: impl Into<u128>) -> String {
     text
 }
 
-/// Bytes with the largest binary unit of which there is at least one, to a tenth.
+/// Formats bytes in the largest binary unit that fits, with one decimal.
 pub fn size(bytes: u64) -> String {
     let units = [("TiB", 40_u32), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
     match units.into_iter().find(|&(_, bits)| bytes >> bits > 0) {

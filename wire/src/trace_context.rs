@@ -11,16 +11,16 @@ const SAMPLED: u8 = 1;
 /// The span that a record comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TraceParent {
-    /// Its trace; never 0.
+    /// The trace ID; never 0.
     pub trace: u128,
-    /// The span; never 0.
+    /// The span ID; never 0.
     pub span: u64,
-    /// The lowest bit says that the trace is recorded.
+    /// The trace flags. The lowest bit means that the trace is sampled.
     pub flags: u8,
 }
 
 impl TraceParent {
-    /// Reads the value of the header. None where it breaks the rules: the record then belongs to no trace.
+    /// Parses the header's value. Returns `None` if it is invalid, in which case the record belongs to no trace.
     pub fn parse(value: &[u8]) -> Option<Self> {
         let (known, more) = value.split_first_chunk::<TRACEPARENT_BYTES>()?;
         let version = number(&known[..2])?;
@@ -34,14 +34,14 @@ impl TraceParent {
         (trace != 0 && span != 0).then_some(Self { trace, span, flags })
     }
 
-    /// The same if the trace is recorded. Of other values a single byte is read.
+    /// Like `parse`, but only for a sampled trace. Reads just one byte of any other value.
     #[inline]
     pub fn parse_sampled(value: &[u8]) -> Option<Self> {
         let flags = digit(*value.get(TRACEPARENT_BYTES - 1)?)?;
         if flags & SAMPLED == 0 { None } else { Self::parse(value) }
     }
 
-    /// The value of the header.
+    /// Encodes the header's value.
     pub fn to_bytes(self) -> [u8; TRACEPARENT_BYTES] {
         let mut value = [b'-'; TRACEPARENT_BYTES];
         write(0, &mut value[..2]);

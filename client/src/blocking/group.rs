@@ -1,4 +1,4 @@
-//! Members of consumer groups that wait instead of awaiting.
+//! Blocking members of consumer groups.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::error::ClientError;
 /// A member of a consumer group; see [`driver::GroupConsumer`].
 #[derive(Debug)]
 pub struct GroupConsumer {
-    // Before the carrier: its end is told to a runtime that still runs.
+    // Declared before `carrier`, so that it is dropped while the runtime is still running.
     pub(super) member: driver::GroupConsumer,
     pub(super) carrier: Arc<Carrier>,
 }
@@ -27,7 +27,7 @@ pub struct Committer {
     carrier: Arc<Carrier>,
 }
 
-/// Sends records that cannot be done to a topic for them; see [`driver::DeadLetters`].
+/// Sends records that cannot be processed to a dead-letter topic; see [`driver::DeadLetters`].
 #[derive(Clone, Debug)]
 pub struct DeadLetters {
     letters: driver::DeadLetters,
@@ -38,7 +38,7 @@ impl Client {
     /// See [`driver::Client::subscribe`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn subscribe(
         &self,
         group: &str,
@@ -54,7 +54,7 @@ impl GroupConsumer {
     /// See [`driver::GroupConsumer::next`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     #[expect(clippy::should_implement_trait, reason = "it ends with an error, never with None")]
     pub fn next(&mut self) -> Result<Fetched, ClientError> {
         self.carrier.wait(self.member.next())
@@ -63,15 +63,15 @@ impl GroupConsumer {
     /// See [`driver::GroupConsumer::next_record`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn next_record(&mut self) -> Result<Record, ClientError> {
         self.carrier.wait(self.member.next_record())
     }
 
-    /// See [`driver::GroupConsumer::next_chunk`]. Its jobs may be done on any thread.
+    /// See [`driver::GroupConsumer::next_chunk`]. Its jobs may be processed on any thread.
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn next_chunk(&mut self, max: usize, wait: Duration) -> Result<Chunk, ClientError> {
         self.carrier.wait(self.member.next_chunk(max, wait))
     }
@@ -99,7 +99,7 @@ impl GroupConsumer {
     /// See [`driver::GroupConsumer::commit`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn commit(&self) -> Result<(), ClientError> {
         self.carrier.wait(self.member.commit())
     }
@@ -107,7 +107,7 @@ impl GroupConsumer {
     /// See [`driver::GroupConsumer::commit_upto`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn commit_upto(
         &self,
         topic: &str,
@@ -120,7 +120,7 @@ impl GroupConsumer {
     /// See [`driver::GroupConsumer::seek`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn seek(
         &mut self,
         topic: &str,
@@ -148,7 +148,7 @@ impl GroupConsumer {
     /// See [`driver::GroupConsumer::leave`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn leave(self) -> Result<(), ClientError> {
         let Self { member, carrier } = self;
         carrier.wait(member.leave())
@@ -157,7 +157,7 @@ impl GroupConsumer {
     /// See [`driver::GroupConsumer::leave_within`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn leave_within(self, within: Duration) -> Result<(), LeaveError> {
         let Self { member, carrier } = self;
         carrier.wait(member.leave_within(within))
@@ -166,7 +166,7 @@ impl GroupConsumer {
     /// See [`driver::GroupConsumer::abandon`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn abandon(self) -> Result<(), ClientError> {
         let Self { member, carrier } = self;
         carrier.wait(member.abandon())
@@ -177,7 +177,7 @@ impl Committer {
     /// See [`driver::Committer::commit`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn commit(&self) -> Result<(), ClientError> {
         self.carrier.wait(self.committer.commit())
     }
@@ -185,7 +185,7 @@ impl Committer {
     /// See [`driver::Committer::commit_upto`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn commit_upto(&self, places: &[(&str, PartitionIndex, Offset)]) -> Result<(), ClientError> {
         self.carrier.wait(self.committer.commit_upto(places))
     }
@@ -200,7 +200,7 @@ impl DeadLetters {
     /// See [`driver::DeadLetters::send`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn send(&self, record: &Record, reason: impl Display) -> Result<Delivered, ClientError> {
         self.carrier.wait(self.letters.send(record, reason))
     }

@@ -1,4 +1,4 @@
-//! Where partitions are, and what changes that, for programs without a runtime.
+//! Blocking methods that query and change partition placement.
 
 use ringmain_wire::native::hot::{HotRequest, HotResponse};
 use ringmain_wire::native::layout::{DecommissionRequest, LayoutResponse, ReassignRequest, RecoverResponse};
@@ -10,7 +10,7 @@ impl Client {
     /// See [`driver::Client::layout`](crate::Client::layout).
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn layout(&self, with_topics: bool) -> Result<LayoutResponse, ClientError> {
         self.carrier.wait(self.client.layout(with_topics))
     }
@@ -18,7 +18,7 @@ impl Client {
     /// See [`driver::Client::hot_partitions`](crate::Client::hot_partitions).
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn hot_partitions(&self, request: HotRequest) -> Result<HotResponse, ClientError> {
         self.carrier.wait(self.client.hot_partitions(request))
     }
@@ -26,7 +26,7 @@ impl Client {
     /// See [`driver::Client::reassign`](crate::Client::reassign).
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn reassign(&self, request: ReassignRequest) -> Result<(), ClientError> {
         self.carrier.wait(self.client.reassign(request))
     }
@@ -34,7 +34,7 @@ impl Client {
     /// See [`driver::Client::decommission`](crate::Client::decommission).
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn decommission(&self, request: DecommissionRequest) -> Result<(), ClientError> {
         self.carrier.wait(self.client.decommission(request))
     }
@@ -42,7 +42,7 @@ impl Client {
     /// See [`driver::Client::recover`](crate::Client::recover).
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn recover(&self, cluster_id: Option<[u8; 16]>) -> Result<RecoverResponse, ClientError> {
         self.carrier.wait(self.client.recover(cluster_id))
     }

@@ -1,5 +1,5 @@
-//! The client for programs without an executor: the same handles, waiting instead of awaiting. One thread carries the
-//! connections of each client.
+//! The client for programs without an executor: the same handles, with blocking methods. Each client drives its connections on one
+//! background thread.
 //!
 //! Must not be called from within a tokio runtime.
 
@@ -39,7 +39,7 @@ pub use self::transactions::{Transaction, TransactionalProducer};
 /// A client of one cluster; see [`driver::Client`].
 #[derive(Clone, Debug)]
 pub struct Client {
-    // Before the carrier: its end is told to a runtime that still runs.
+    // Declared before `carrier`, so that it is dropped while the runtime is still running.
     client: driver::Client,
     carrier: Arc<Carrier>,
 }
@@ -58,14 +58,14 @@ pub struct Consumer {
     carrier: Arc<Carrier>,
 }
 
-/// Records one by one, waiting for more until the end of a range or of the client; see [`Consumer::records`].
+/// A blocking iterator over records, which ends when the range ends or the client is closed; see [`Consumer::records`].
 #[derive(Debug)]
 pub struct Records {
     records: driver::Records,
     carrier: Arc<Carrier>,
 }
 
-/// A record on its way.
+/// A record whose delivery is in progress.
 #[derive(Debug)]
 pub struct PendingDelivery {
     pending: driver::PendingDelivery,
@@ -76,7 +76,7 @@ impl Client {
     /// See [`driver::Client::connect`].
     ///
     /// # Errors
-    /// [`ClientError::Connect`] as soon as none of the addresses can be reached, or without a thread to run on.
+    /// [`ClientError::Connect`] as soon as none of the addresses can be reached. Also fails if the background thread cannot be started.
     pub fn connect(brokers: &str, config: ClientConfig) -> Result<Self, ClientError> {
         Self::connect_with(brokers, config, Security::default())
     }
@@ -84,7 +84,7 @@ impl Client {
     /// See [`driver::Client::connect_with`].
     ///
     /// # Errors
-    /// The same, or without a thread to run on.
+    /// Fails in the same cases as the async method, or if the background thread cannot be started.
     pub fn connect_with(
         brokers: &str,
         config: ClientConfig,
@@ -120,7 +120,7 @@ impl Client {
     /// See [`driver::Client::topic`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn topic(&self, name: &str) -> Result<Arc<Topic>, ClientError> {
         self.carrier.wait(self.client.topic(name))
     }
@@ -128,7 +128,7 @@ impl Client {
     /// See [`driver::Client::offset_of`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn offset_of(
         &self,
         topic: &str,
@@ -141,7 +141,7 @@ impl Client {
     /// See [`driver::Client::known_offset_of`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn known_offset_of(
         &self,
         topic: &str,
@@ -154,7 +154,7 @@ impl Client {
     /// See [`driver::Client::create_topic`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn create_topic(&self, request: CreateTopicRequest) -> Result<TopicDescription, ClientError> {
         self.carrier.wait(self.client.create_topic(request))
     }
@@ -162,7 +162,7 @@ impl Client {
     /// See [`driver::Client::create_topic_with_replicas`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn create_topic_with_replicas(
         &self,
         request: CreateTopicRequest,
@@ -173,7 +173,7 @@ impl Client {
     /// See [`driver::Client::list_topics`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn list_topics(&self, internal: bool) -> Result<Vec<TopicSummary>, ClientError> {
         self.carrier.wait(self.client.list_topics(internal))
     }
@@ -181,7 +181,7 @@ impl Client {
     /// See [`driver::Client::stats`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn stats(&self) -> Result<StatsResponse, ClientError> {
         self.carrier.wait(self.client.stats())
     }
@@ -189,7 +189,7 @@ impl Client {
     /// See [`driver::Client::describe_cluster`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn describe_cluster(&self) -> Result<ClusterDescription, ClientError> {
         self.carrier.wait(self.client.describe_cluster())
     }
@@ -197,7 +197,7 @@ impl Client {
     /// See [`driver::Client::drivers`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn drivers(&self) -> Result<Vec<NodeDriver>, ClientError> {
         self.carrier.wait(self.client.drivers())
     }
@@ -205,7 +205,7 @@ impl Client {
     /// See [`driver::Client::describe_replicas`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn describe_replicas(&self, topic: &str) -> Result<TopicReplicas, ClientError> {
         self.carrier.wait(self.client.describe_replicas(topic))
     }
@@ -213,7 +213,7 @@ impl Client {
     /// See [`driver::Client::stages`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn stages(&self) -> Result<StagesResponse, ClientError> {
         self.carrier.wait(self.client.stages())
     }
@@ -221,7 +221,7 @@ impl Client {
     /// See [`driver::Client::describe_topic`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn describe_topic(&self, name: &str) -> Result<TopicDescription, ClientError> {
         self.carrier.wait(self.client.describe_topic(name))
     }
@@ -229,7 +229,7 @@ impl Client {
     /// See [`driver::Client::alter_topic`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn alter_topic(&self, request: AlterTopicRequest) -> Result<TopicDescription, ClientError> {
         self.carrier.wait(self.client.alter_topic(request))
     }
@@ -237,7 +237,7 @@ impl Client {
     /// See [`driver::Client::add_partitions`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn add_partitions(&self, name: &str, partitions: u32) -> Result<TopicDescription, ClientError> {
         self.carrier.wait(self.client.add_partitions(name, partitions))
     }
@@ -245,7 +245,7 @@ impl Client {
     /// See [`driver::Client::delete_topic`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn delete_topic(&self, name: &str) -> Result<TopicId, ClientError> {
         self.carrier.wait(self.client.delete_topic(name))
     }
@@ -253,7 +253,7 @@ impl Client {
     /// See [`driver::Client::metadata`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn metadata(&self, topics: Option<Vec<String>>) -> Result<Vec<TopicMetadata>, ClientError> {
         self.carrier.wait(self.client.metadata(topics))
     }
@@ -263,10 +263,10 @@ impl Client {
         self.client.metrics()
     }
 
-    /// See [`driver::Client::report_metrics`]; it runs on the thread that carries the connections.
+    /// See [`driver::Client::report_metrics`]. The callback runs on the client's background thread.
     ///
     /// # Panics
-    /// When `period` is zero.
+    /// Panics if `period` is zero.
     pub fn report_metrics(&self, period: Duration, report: impl FnMut(&ClientMetrics) + Send + 'static) {
         let _runtime = self.carrier.handle.enter();
         self.client.report_metrics(period, report);
@@ -275,7 +275,7 @@ impl Client {
     /// See [`driver::Client::list_offset`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn list_offset(
         &self,
         topic: &str,
@@ -290,7 +290,7 @@ impl Producer {
     /// See [`driver::Producer::post`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn post(&self, topic: &str, record: &ProduceRecord<'_>) -> Result<(), ClientError> {
         if self.producer.has_spans() {
             return self.carrier.wait(self.producer.post(topic, record));
@@ -307,7 +307,7 @@ impl Producer {
     /// See [`driver::Producer::send`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn send(&self, topic: &str, record: &ProduceRecord<'_>) -> Result<PendingDelivery, ClientError> {
         if self.producer.has_spans() {
             let pending = self.carrier.wait(self.producer.send(topic, record))?;
@@ -326,7 +326,7 @@ impl Producer {
     /// See [`driver::Producer::flush`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn flush(&self) -> Result<(), ClientError> {
         self.carrier.wait(self.producer.flush())
     }
@@ -334,17 +334,17 @@ impl Producer {
     /// See [`driver::Producer::close`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn close(&self) -> Result<(), ClientError> {
         self.carrier.wait(self.producer.close())
     }
 }
 
 impl PendingDelivery {
-    /// Waits for the outcome.
+    /// Blocks until the outcome is known.
     ///
     /// # Errors
-    /// Why the record was not delivered.
+    /// Returns an error if the record was not delivered.
     pub fn wait(mut self) -> Result<Delivered, ClientError> {
         match self.pending.try_take() {
             Some(outcome) => outcome,
@@ -352,7 +352,7 @@ impl PendingDelivery {
         }
     }
 
-    /// The outcome if it is known already.
+    /// Returns the outcome if it is already known.
     pub fn try_take(&mut self) -> Option<Result<Delivered, ClientError>> {
         self.pending.try_take()
     }
@@ -362,7 +362,7 @@ impl Consumer {
     /// See [`driver::Consumer::assign`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn assign(
         &self,
         topic: &str,
@@ -375,7 +375,7 @@ impl Consumer {
     /// See [`driver::Consumer::assign_all`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn assign_all(
         &self,
         topic: &str,
@@ -387,7 +387,7 @@ impl Consumer {
     /// See [`driver::Consumer::assign_topic`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn assign_topic(&self, topic: &str, start: Start) -> Result<Vec<Offset>, ClientError> {
         self.carrier.wait(self.consumer.assign_topic(topic, start))
     }
@@ -400,7 +400,7 @@ impl Consumer {
     /// See [`driver::Consumer::seek`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn seek(&self, topic: &str, partition: PartitionIndex, start: Start) -> Result<Offset, ClientError> {
         self.carrier.wait(self.consumer.seek(topic, partition, start))
     }
@@ -428,7 +428,7 @@ impl Consumer {
     /// See [`driver::Consumer::next`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn next(&self) -> Result<Fetched, ClientError> {
         match self.consumer.try_next() {
             Some(fetched) => fetched,
@@ -441,7 +441,7 @@ impl Consumer {
         self.consumer.try_next()
     }
 
-    /// The records one by one; an error is a partition that is read no further. See [`driver::Records`].
+    /// Returns an iterator over the records. An error means that a partition is no longer read. See [`driver::Records`].
     pub fn records(&self) -> Records {
         Records { records: self.consumer.records(), carrier: Arc::clone(&self.carrier) }
     }
@@ -458,7 +458,7 @@ impl Iterator for Records {
     }
 }
 
-/// The thread that carries the connections.
+/// The background thread whose runtime drives the connections.
 #[derive(Debug)]
 struct Carrier {
     handle: Handle,
@@ -477,7 +477,7 @@ impl Carrier {
             .spawn(move || {
                 // Sent or dropped: both mean that the last handle is gone.
                 let _ = runtime.block_on(stopped);
-                // A name that is being looked up is not waited for: another node may have told one that nobody knows here.
+                // Do not wait for pending DNS lookups: another node may have advertised a name that does not resolve here.
                 runtime.shutdown_background();
             })
             .map_err(failed)?;
@@ -486,7 +486,7 @@ impl Carrier {
 
     fn wait<T>(&self, future: impl Future<Output = T>) -> T {
         let mut future = pin!(future);
-        // Apart from its type, or else what the runtime does is compiled for each method.
+        // Erase the future's type, so that the runtime's code is not instantiated for every method.
         let future: Pin<&mut dyn Future<Output = T>> = future.as_mut();
         self.handle.block_on(future)
     }
@@ -496,7 +496,7 @@ impl Drop for Carrier {
     fn drop(&mut self) {
         drop(self.stop.take());
         if let Some(thread) = self.thread.take() {
-            // A panic of the carrier was printed when it happened; here it must not become a second one.
+            // A panic of the thread was printed when it happened; do not panic again here.
             drop(thread.join());
         }
     }

@@ -1,4 +1,4 @@
-//! Ranges and lag, for programs without a runtime.
+//! Blocking methods for offset ranges and consumer lag.
 
 use std::ops::Range;
 
@@ -11,7 +11,7 @@ impl Client {
     /// See [`driver::Client::group_lag`](crate::Client::group_lag).
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn group_lag(&self, group: &str) -> Result<Vec<PartitionLag>, ClientError> {
         self.carrier.wait(self.client.group_lag(group))
     }
@@ -21,7 +21,7 @@ impl Consumer {
     /// See [`driver::Consumer::assign_range`](crate::Consumer::assign_range).
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn assign_range(&self, topic: &str, range: Range<Start>) -> Result<Vec<Range<Offset>>, ClientError> {
         self.carrier.wait(self.consumer.assign_range(topic, range))
     }
@@ -29,7 +29,7 @@ impl Consumer {
     /// See [`driver::Consumer::lag`](crate::Consumer::lag).
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn lag(&self) -> Result<Vec<PartitionLag>, ClientError> {
         self.carrier.wait(self.consumer.lag())
     }
@@ -39,7 +39,7 @@ impl GroupConsumer {
     /// See [`driver::GroupConsumer::lag`](crate::GroupConsumer::lag).
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn lag(&self) -> Result<Vec<PartitionLag>, ClientError> {
         self.carrier.wait(self.member.lag())
     }

@@ -1,4 +1,4 @@
-//! OpenTelemetry without an executor.
+//! OpenTelemetry support for the blocking client.
 
 use opentelemetry::trace::Tracer;
 

@@ -1,4 +1,4 @@
-//! Transactions that wait instead of awaiting.
+//! Blocking transactions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,12 +14,12 @@ use crate::error::ClientError;
 /// Holds a transactional id; see [`driver::TransactionalProducer`].
 #[derive(Debug)]
 pub struct TransactionalProducer {
-    // Before the carrier: its end is told to a runtime that still runs.
+    // Declared before `carrier`, so that it is dropped while the runtime is still running.
     producer: driver::TransactionalProducer,
     carrier: Arc<Carrier>,
 }
 
-/// Records and offsets of which all count or none; see [`driver::Transaction`].
+/// Records and offsets that are committed atomically; see [`driver::Transaction`].
 #[derive(Debug)]
 #[must_use = "a transaction that is dropped is aborted"]
 pub struct Transaction<'a> {
@@ -31,7 +31,7 @@ impl Client {
     /// See [`driver::Client::transactional_producer`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn transactional_producer(
         &self,
         id: &str,
@@ -45,7 +45,7 @@ impl Client {
     /// See [`driver::Client::list_transactions`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn list_transactions(&self, only_open: bool) -> Result<Vec<TransactionDescription>, ClientError> {
         self.carrier.wait(self.client.list_transactions(only_open))
     }
@@ -53,7 +53,7 @@ impl Client {
     /// See [`driver::Client::describe_transaction`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn describe_transaction(&self, id: &str) -> Result<TransactionDescription, ClientError> {
         self.carrier.wait(self.client.describe_transaction(id))
     }
@@ -61,14 +61,14 @@ impl Client {
     /// See [`driver::Client::abort_transaction`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn abort_transaction(&self, id: &str) -> Result<(), ClientError> {
         self.carrier.wait(self.client.abort_transaction(id))
     }
 }
 
 impl TransactionalProducer {
-    /// Its transactional id.
+    /// Returns the transactional ID.
     pub fn id(&self) -> &str {
         self.producer.id()
     }
@@ -76,7 +76,7 @@ impl TransactionalProducer {
     /// See [`driver::TransactionalProducer::begin`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn begin(&mut self) -> Result<Transaction<'_>, ClientError> {
         let transaction = self.carrier.wait(self.producer.begin())?;
         Ok(Transaction { transaction, carrier: &self.carrier })
@@ -85,7 +85,7 @@ impl TransactionalProducer {
     /// See [`driver::TransactionalProducer::resolve`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn resolve(&mut self) -> Result<(), ClientError> {
         self.carrier.wait(self.producer.resolve())
     }
@@ -95,7 +95,7 @@ impl Transaction<'_> {
     /// See [`driver::Transaction::send`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn send(&mut self, topic: &str, record: &ProduceRecord<'_>) -> Result<(), ClientError> {
         self.carrier.wait(self.transaction.send(topic, record))
     }
@@ -103,7 +103,7 @@ impl Transaction<'_> {
     /// See [`driver::Transaction::commit_consumed`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn commit_consumed(&mut self, consumer: &GroupConsumer) -> Result<(), ClientError> {
         self.carrier.wait(self.transaction.commit_consumed(&consumer.member))
     }
@@ -111,7 +111,7 @@ impl Transaction<'_> {
     /// See [`driver::Transaction::commit_offsets`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn commit_offsets(&mut self, group: &str, offsets: Vec<GroupOffset>) -> Result<(), ClientError> {
         self.carrier.wait(self.transaction.commit_offsets(group, offsets))
     }
@@ -119,7 +119,7 @@ impl Transaction<'_> {
     /// See [`driver::Transaction::flush`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn flush(&mut self) -> Result<(), ClientError> {
         self.carrier.wait(self.transaction.flush())
     }
@@ -127,7 +127,7 @@ impl Transaction<'_> {
     /// See [`driver::Transaction::commit`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn commit(self) -> Result<(), ClientError> {
         self.carrier.wait(self.transaction.commit())
     }
@@ -135,7 +135,7 @@ impl Transaction<'_> {
     /// See [`driver::Transaction::abort`].
     ///
     /// # Errors
-    /// The same.
+    /// Fails in the same cases as the async method.
     pub fn abort(self) -> Result<(), ClientError> {
         self.carrier.wait(self.transaction.abort())
     }

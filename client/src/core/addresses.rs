@@ -1,4 +1,4 @@
-//! Where the client can connect to: addresses that it was given, and those of other nodes that it has learnt.
+//! The addresses that the client can connect to: the bootstrap addresses and those of discovered nodes.
 
 use core::fmt;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,7 +9,7 @@ use ringmain_wire::native::leaders::NodeEndpoints;
 
 use crate::error::ClientError;
 
-/// Where to connect to: a host as the caller wrote it, and a port.
+/// An address to connect to: a host as the caller wrote it, and a port.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Endpoint {
     /// Name or address, without the brackets of an IPv6 address.
@@ -19,10 +19,10 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// Reads `HOST`, `HOST:PORT` or `[IPV6]:PORT`; `port` stands in where none is given.
+    /// Parses `HOST`, `HOST:PORT` or `[IPV6]:PORT`, with `port` as the default port.
     ///
     /// # Errors
-    /// [`ClientError::Refused`] with [`ErrorCode::InvalidRequest`] when it is none of these.
+    /// [`ClientError::Refused`] with [`ErrorCode::InvalidRequest`] if the text has none of these forms.
     pub fn parse(text: &str, port: u16) -> Result<Self, ClientError> {
         let invalid = || ClientError::Refused {
             code: ErrorCode::InvalidRequest,
@@ -67,23 +67,23 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// The addresses of one cluster, and whose turn it is.
+/// The addresses of one cluster, and which of them is in use.
 #[derive(Debug)]
 pub(super) struct Addresses {
     given: Vec<Endpoint>,
-    /// The address whose turn it is, whatever has been learnt since it had it: all that asks the same node goes there.
+    /// The address in use. It is unaffected by later discoveries, so that all connections meant for the same node go there.
     current: Endpoint,
-    /// Who has answered there.
+    /// The node that responded at the current address.
     answering: Option<NodeId>,
-    /// Addresses and nodes that were not reached last time, each with the number of that failure.
+    /// Addresses and nodes whose last connection attempt failed, each with the sequence number of that failure.
     failed: BTreeMap<Endpoint, usize>,
     lost: BTreeMap<NodeId, usize>,
     failures: usize,
-    /// Failures since all addresses had their turn.
+    /// Failures in the current pass over all addresses.
     turns: usize,
-    /// Where the shards of the other nodes listen, by number.
+    /// The endpoints of the other nodes, indexed by shard number.
     others: BTreeMap<NodeId, Vec<Endpoint>>,
-    /// Nodes that were reached there.
+    /// Nodes that were reached at those endpoints.
     reached: BTreeSet<NodeId>,
 }
 
@@ -104,13 +104,13 @@ impl Addresses {
         }
     }
 
-    /// The address whose turn it is.
+    /// Returns the address in use.
     pub(super) const fn current(&self) -> &Endpoint {
         &self.current
     }
 
-    /// One that has not failed, else the one that did longest ago. Behind those that were given come those that were learnt, first where
-    /// somebody was reached.
+    /// Returns an address that has not failed, or else the one that failed longest ago. Prefers bootstrap addresses, then discovered nodes
+    /// that were reached, then the rest.
     fn next_address(&self) -> &Endpoint {
         let failed = |address: &Endpoint| self.failed.get(address).copied().unwrap_or(0);
         let given = self.given.iter().map(|address| (failed(address), address));
@@ -123,48 +123,49 @@ impl Addresses {
         given.chain(learnt).min_by_key(|&(at, _)| at).expect("one was given").1
     }
 
-    /// Where a shard of another node listens, if that is known.
+    /// Returns the endpoint of another node's shard, if known.
     pub(super) fn shard_of(&self, node: NodeId, shard: ShardId) -> Option<&Endpoint> {
         self.others.get(&node)?.get(usize::from(shard.get()))
     }
 
-    /// Whether there are nodes besides the one that the client is connected to.
+    /// Returns whether there are nodes besides the one that the client is connected to.
     pub(super) fn has_others(&self) -> bool {
         !self.others.is_empty()
     }
 
-    /// These are the other nodes of the cluster.
+    /// Replaces the list of the cluster's other nodes.
     pub(super) fn handle_others(&mut self, nodes: Vec<NodeEndpoints>) {
         self.others = nodes.into_iter().filter_map(endpoints).collect();
     }
 
-    /// A node has answered at `address`.
+    /// Records that `node` completed a handshake at `address`.
     pub(super) fn handle_greeting(&mut self, address: &Endpoint, node: NodeId) {
         self.answering = Some(node);
         self.failed.remove(address);
         self.lost.remove(&node);
     }
 
-    /// Whether there is another address to go to from one that still has connections: one that was given, or that leads somewhere.
+    /// Returns whether the client can leave an address that still has connections for another bootstrap address or a node known to be
+    /// reachable.
     pub(super) fn has_alternative(&self) -> bool {
         let is_given = self.given.len() > 1 || self.given[0] != self.current;
         is_given || self.others.keys().any(|node| self.reached.contains(node))
     }
 
-    /// Another node was reached where it is said to listen.
+    /// Records that another node was reached at its advertised address.
     pub(super) fn handle_reached(&mut self, node: NodeId) {
         self.reached.insert(node);
         self.lost.remove(&node);
     }
 
-    /// It was not.
+    /// Records that another node could not be reached at its advertised address.
     pub(super) fn handle_unreached(&mut self, node: NodeId) {
         self.reached.remove(&node);
         self.failures += 1;
         self.lost.insert(node, self.failures);
     }
 
-    /// The current address failed: the next one's turn. Returns whether all had theirs.
+    /// Records a failure of the current address and moves to the next. Returns whether all addresses have now been tried.
     pub(super) fn handle_failed(&mut self) -> bool {
         self.failures += 1;
         self.failed.insert(self.current.clone(), self.failures);
@@ -175,7 +176,7 @@ impl Addresses {
     }
 }
 
-/// Where the shards of a node listen, if it tells any.
+/// Returns the endpoints of a node's shards, or `None` if it advertises none.
 fn endpoints(told: NodeEndpoints) -> Option<(NodeId, Vec<Endpoint>)> {
     let NodeEndpoints { node, host, ports } = told;
     let endpoints = ports.into_iter().map(|port| Endpoint { host: host.clone(), port });

@@ -1,4 +1,4 @@
-//! Whether a record is taken.
+//! Decides whether a producer accepts a record.
 
 use core::time::Duration;
 
@@ -8,28 +8,28 @@ use super::{AppendError, Appended, CircuitBreaker, ClientCore, ProduceRecord, Pr
 use crate::error::ClientError;
 
 impl ClientCore {
-    /// From now on all producers refuse records for a while after failures in a row.
+    /// Enables a circuit breaker: after consecutive failures, all producers reject records for a while.
     pub fn set_circuit_breaker(&mut self, breaker: CircuitBreaker) {
         self.breaker.set(breaker);
     }
 
-    /// A caller is about to wait, for at most `patience`, until [`ClientCore::append`] takes a record. Ask once for each record.
+    /// Reports that a caller is about to wait up to `patience` for [`ClientCore::append`] to accept a record. Call once per record.
     ///
     /// # Errors
-    /// When the circuit breaker is open, unless its pause is over and no other record tries.
+    /// Returns an error if the circuit breaker is open, unless its pause is over and no other trial record is in flight.
     pub fn begin_waiting(&mut self, now: Duration, patience: Duration) -> Result<(), ClientError> {
         self.breaker.admit_waiting(now, patience)
     }
 
-    /// A caller has given up waiting for [`ClientCore::append`] to take a record: to a circuit breaker that is a failure.
+    /// Reports that a caller stopped waiting for [`ClientCore::append`] to accept a record. The circuit breaker counts this as a failure.
     pub fn handle_not_taken(&mut self, now: Duration, error: &ClientError) {
         self.breaker.handle_not_taken(now, error);
     }
 
-    /// Takes a record into a producer's buffer.
+    /// Appends a record to a producer's buffer.
     ///
     /// # Errors
-    /// When it has to be tried again later, or cannot be produced.
+    /// Returns an error if the call must be retried later or the record cannot be produced.
     pub fn append(
         &mut self,
         now: Duration,
@@ -42,7 +42,7 @@ impl ClientCore {
         let producer = self.producers.get_mut(&key).ok_or(AppendError::Refused(ClientError::Closed))?;
         self.breaker.admit(now).map_err(AppendError::Refused)?;
         let Some(known) = self.cluster.topic(topic) else {
-            // Notes that it has to be asked for.
+            // Queue a metadata request for the topic.
             self.cluster.want(topic).map_err(AppendError::Refused)?;
             return Err(AppendError::AwaitingMetadata);
         };
@@ -55,8 +55,8 @@ impl ClientCore {
         }
     }
 
-    /// Why a record was not taken, once the topic is known as it is: it may have more partitions than when it was last heard
-    /// of.
+    /// Refreshes the topic's metadata after an unknown-partition error, since it may have gained partitions, and returns the error to
+    /// report.
     #[cold]
     fn reconsider(&mut self, topic: &str, error: AppendError) -> AppendError {
         if let AppendError::Refused(refused) = &error

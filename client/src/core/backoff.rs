@@ -1,4 +1,4 @@
-//! How long to wait before trying again: doubling, bounded, with jitter from a seed.
+//! Bounded exponential backoff with seeded jitter.
 
 use core::time::Duration;
 
@@ -18,14 +18,14 @@ impl Jitter {
         Self { state: seed }
     }
 
-    /// The wait before try number `attempts + 1` after `attempts` failures: between half and all of the doubled delay.
+    /// Returns the delay after `attempts` failures: a random value between half and all of the exponential delay.
     pub(crate) fn delay(&mut self, attempts: u32) -> Duration {
         let full = DELAY_MIN.saturating_mul(1 << attempts.min(10)).min(DELAY_MAX);
         let half = full.as_nanos() as u64 / 2;
         Duration::from_nanos(half + self.next() % (half + 1))
     }
 
-    /// The next pseudo-random number.
+    /// Returns the next pseudo-random number.
     pub(crate) const fn next(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.state ^ (self.state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

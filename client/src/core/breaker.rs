@@ -1,4 +1,4 @@
-//! The circuit breaker: after failures in a row, records are refused at once instead of waiting for a broker that does not take them.
+//! The circuit breaker: after consecutive failures, records are rejected immediately instead of waiting for a failing broker.
 
 use core::num::NonZeroU32;
 use core::time::Duration;
@@ -6,7 +6,7 @@ use core::time::Duration;
 use super::{BatchSerial, Delivery, ProducerKey};
 use crate::error::{ClientError, Fault};
 
-/// When a client stops taking records, and when it tries again. By default 5 failures open it, for 30 s.
+/// Configures when a client stops accepting records and when it tries again. By default, 5 failures open the breaker for 30 s.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CircuitBreaker {
     failures: u32,
@@ -20,40 +20,40 @@ impl Default for CircuitBreaker {
 }
 
 impl CircuitBreaker {
-    /// The same, opened by so many failures in a row. Default: 5.
+    /// Sets the number of consecutive failures that opens the breaker. Default: 5.
     #[must_use]
     pub const fn after_failures(self, failures: NonZeroU32) -> Self {
         Self { failures: failures.get(), ..self }
     }
 
-    /// The same, which lets one record try after so long. Default: 30 s.
+    /// Sets how long the breaker stays open before it allows one trial record. Default: 30 s.
     #[must_use]
     pub const fn open_for(self, open_for: Duration) -> Self {
         Self { open_for, ..self }
     }
 }
 
-/// How a circuit breaker stands.
+/// The state of a circuit breaker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CircuitState {
-    /// Records are taken; always so without a breaker.
+    /// Records are accepted. A client without a breaker is always in this state.
     #[default]
     Closed,
-    /// Records are refused, but for the first one after the pause.
+    /// Records are rejected, except for the first one after the pause.
     Open,
-    /// That one is on its way, and others are refused until its outcome is known.
+    /// A trial record is in flight, and others are rejected until its outcome is known.
     HalfOpen,
 }
 
-/// That of one client, for all its producers.
+/// The circuit breaker of one client, shared by all its producers.
 #[derive(Debug, Default)]
 pub(super) struct Breaker {
-    /// None: it never opens.
+    /// `None` means that the breaker never opens.
     settings: Option<CircuitBreaker>,
-    /// In a row.
+    /// The number of consecutive failures.
     failures: u32,
     open: Option<Open>,
-    /// The latest time that it was told: outcomes are taken without one.
+    /// The latest time reported to the breaker. Stored because deliveries are polled without a time.
     now: Duration,
     pub(super) opened: u64,
     pub(super) rejected: u64,
@@ -63,9 +63,9 @@ pub(super) struct Breaker {
 struct Open {
     until: Duration,
     cause: ClientError,
-    /// The batch with the record that tries.
+    /// The batch that contains the trial record.
     trial: Option<(ProducerKey, BatchSerial)>,
-    /// Until then a record waits to be taken, and no other may. It runs out by itself: its caller may go away without a word.
+    /// Until this time, the trial is reserved for a waiting record. The reservation expires because its caller may cancel without notice.
     awaited_until: Duration,
 }
 
@@ -86,17 +86,17 @@ impl Breaker {
         self.now = self.now.max(now);
     }
 
-    /// The latest time that it was told.
+    /// Returns the latest time reported to the breaker.
     pub(super) const fn now(&self) -> Duration {
         self.now
     }
 
-    /// Whether a record may be taken.
+    /// Checks whether a record may be accepted.
     pub(super) fn admit(&mut self, now: Duration) -> Result<(), ClientError> {
         self.refuse_if(now, |open| now < open.until || open.trial.is_some())
     }
 
-    /// Whether one that was admitted and cannot be taken yet may wait, for at most `patience`.
+    /// Checks whether an admitted record that cannot be buffered yet may wait for up to `patience`.
     pub(super) fn admit_waiting(&mut self, now: Duration, patience: Duration) -> Result<(), ClientError> {
         self.refuse_if(now, |open| now < open.until.max(open.awaited_until) || open.trial.is_some())?;
         if let (Some(open), Some(settings)) = (&mut self.open, self.settings) {
@@ -114,7 +114,7 @@ impl Breaker {
         })
     }
 
-    /// One that was admitted is in that batch.
+    /// Records that an admitted record was added to `batch`.
     pub(super) const fn handle_taken(&mut self, producer: ProducerKey, batch: BatchSerial) {
         if let Some(open) = &mut self.open {
             open.trial = Some((producer, batch));
@@ -129,13 +129,13 @@ impl Breaker {
         };
         let is_trial = |trial: &mut _| *trial == (producer, delivery.batch);
         let was_trial = self.open.as_mut().is_some_and(|open| open.trial.take_if(is_trial).is_some());
-        // What the caller has done wrong says nothing of the broker: after such a trial the next record tries.
+        // A caller error says nothing about the broker: after such a trial, the next record becomes the trial.
         if error.fault() != Fault::Caller && (was_trial || self.open.is_none()) {
             self.count(delivery.records.len() as u32, error);
         }
     }
 
-    /// A record has waited in vain to be taken. After the pause that was its try.
+    /// Handles a record that gave up waiting to be buffered. After the pause, this counts as a failed trial.
     pub(super) fn handle_not_taken(&mut self, now: Duration, error: &ClientError) {
         self.handle_time(now);
         if self.open.as_ref().is_none_or(|open| now >= open.until && open.trial.is_none()) {
@@ -143,7 +143,8 @@ impl Breaker {
         }
     }
 
-    /// The broker has no room for a connection. Those are dialled whether it is open or not, so they never prolong that.
+    /// Handles a connection rejected for lack of capacity. Connections are attempted even while the breaker is open, so they never extend
+    /// the pause.
     pub(super) fn handle_no_connection(&mut self, now: Duration, error: &ClientError) {
         self.handle_time(now);
         if self.open.is_none() {

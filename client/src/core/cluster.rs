@@ -1,4 +1,4 @@
-//! What the client knows of the cluster: which topics there are, who owns and who leads their partitions.
+//! The client's metadata cache: the topics, and the owner and leader of each partition.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,85 +13,85 @@ use super::addresses::{Addresses, Endpoint};
 use super::routes::{Leader, NodeShard, Way};
 use crate::error::{ClientError, Fault};
 
-/// A leader that says it is none is not asked again before, unless the cluster names a newer one.
+/// How long a leader that denied its leadership is avoided, unless the cluster reports a newer one.
 const AVOIDED_FOR: Duration = Duration::from_secs(1);
-/// A node hears of a new topic within that, or notices that it hears no controller and says so.
+/// Within this time a node either learns of a new topic or reports that it has lost contact with the controller.
 const HEARD_OF_WITHIN: Duration = Duration::from_secs(5);
 
-/// A topic as the client last heard of it.
+/// A topic's metadata as the client last received it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topic {
     /// Its name.
     pub name: Arc<str>,
-    /// Its id; another one after it was deleted and created again.
+    /// Its ID, which changes if the topic is deleted and recreated.
     pub id: TopicId,
-    /// The owner of each partition on the node that told, by index.
+    /// For each partition by index, the owning shard on the node that sent the metadata.
     owners: Vec<ShardId>,
-    /// The leader of each; none where there are no nodes to choose from.
+    /// The leader of each partition; empty if there are no other nodes to choose from.
     leaders: Vec<PartitionLeader>,
 }
 
 impl Topic {
-    /// How many partitions it has.
+    /// Returns the number of partitions.
     pub fn partitions(&self) -> u32 {
         self.owners.len() as u32
     }
 }
 
-/// Metadata cache of one client. View: what one node said last.
+/// Metadata cache of one client. View: the last response of one node.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     pub(super) addresses: Addresses,
     /// The node that the client is connected to.
     home: NodeId,
-    /// Ports of its shards, for the host that was dialled when they were learnt.
+    /// The home node's shard endpoints, using the host that was dialled when the ports were received.
     shards: BTreeMap<ShardId, Endpoint>,
     cluster_id: [u8; 16],
-    /// Whether leaders are asked for: not of a node that knows no such question, nor where nobody wants them.
+    /// Whether to request leaders. Not done if the node does not support that request, or if `keeps_to_one_node` is set.
     asks_leaders: bool,
     keeps_to_one_node: bool,
-    /// Partitions whose leader has said that it is none.
+    /// Partitions whose leader denied its leadership, with the time until which it is avoided.
     avoided: BTreeMap<PartitionId, Duration>,
-    /// Topics of which something does not go straight to its leader.
+    /// Topics with traffic that is not sent directly to the leader.
     roundabout: BTreeSet<TopicId>,
     topics: BTreeMap<Arc<str>, Entry>,
     names: BTreeMap<TopicId, Arc<str>>,
     newly_wanted: bool,
-    /// A partition was to be used that the last answer did not have.
+    /// Whether a partition was needed that the last metadata response did not have.
     lacks_owner: bool,
-    /// Some name may have to be asked for again.
+    /// Whether any entry may be stale.
     has_stale: bool,
     edition: u64,
 }
 
-/// What is known of one name.
+/// The cached state of one topic name.
 #[derive(Debug, Default)]
 struct Entry {
     topic: Option<Arc<Topic>>,
-    /// Has to be asked for again.
+    /// Whether the metadata must be refreshed.
     stale: bool,
-    /// The name may be that of another topic by now, or of none: nothing rests on what is known before that is answered.
+    /// Whether the name may now refer to another topic or to none. The entry is not used until it is refreshed.
     doubted: bool,
-    /// The answer to the last question, when it was no.
+    /// The error from the last metadata response, if any.
     refused: Option<ClientError>,
-    /// The node that has last told of the topic.
+    /// The node that last sent this topic's metadata.
     told_by: NodeId,
-    /// Since when other nodes say that there is none.
+    /// When other nodes began to report that the topic does not exist.
     denied_since: Option<Duration>,
 }
 
 impl Entry {
-    /// Whether the topic is known only from another node than `home`, which may be behind that one.
+    /// Returns whether the topic is known only from a node other than `home`, which may lag behind that node.
     fn is_hearsay(&self, home: NodeId) -> bool {
         self.topic.is_some() && !self.doubted && self.told_by != home
     }
 }
 
 impl Cluster {
-    /// Knows nothing but where to begin.
+    /// Creates an empty cache with only the bootstrap addresses.
     ///
     /// # Panics
-    /// When `bootstrap` is empty.
+    /// Panics if `bootstrap` is empty.
     pub(crate) fn new(bootstrap: Vec<Endpoint>) -> Self {
         Self {
             addresses: Addresses::new(bootstrap),
@@ -111,45 +111,45 @@ impl Cluster {
         }
     }
 
-    /// Where a shard listens, if the last shard map has it.
+    /// Returns a shard's endpoint, if it is in the last shard map.
     pub(crate) fn shard(&self, shard: ShardId) -> Option<&Endpoint> {
         self.shards.get(&shard)
     }
 
-    /// Whether somebody who says that of himself is a node of this cluster.
+    /// Returns whether `hello` comes from the expected node of this cluster.
     pub(crate) fn is_node(&self, node: NodeId, hello: &HelloResponse) -> bool {
         (hello.node, hello.cluster_id) == (node, self.cluster_id)
     }
 
-    /// The node that the client is connected to.
+    /// Returns the node that the client is connected to.
     pub(crate) const fn home(&self) -> NodeId {
         self.home
     }
 
-    /// Whether it is worth asking who leads partitions.
+    /// Returns whether metadata requests should include partition leaders.
     pub(crate) const fn asks_leaders(&self) -> bool {
         self.asks_leaders && !self.keeps_to_one_node
     }
 
-    /// The topic of that name, if it is known to exist.
+    /// Returns the topic with that name, if it is known to exist.
     pub(crate) fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
         self.topics.get(name).filter(|entry| !entry.doubted).and_then(|entry| entry.topic.as_ref())
     }
 
-    /// The topic of that id, if it is known to exist.
+    /// Returns the topic with that ID, if it is known to exist.
     pub(crate) fn topic_by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
         self.topic(self.names.get(&id)?).filter(|topic| topic.id == id)
     }
 
-    /// Another one when partitions may have other owners than before.
+    /// Returns a counter that changes whenever partition owners may have changed.
     pub(crate) const fn edition(&self) -> u64 {
         self.edition
     }
 
-    /// The leader of a partition, if the client is to go there itself.
+    /// Returns the leader of a partition, if the client should connect to it directly.
     pub(crate) fn leader(&self, now: Duration, partition: PartitionId) -> Option<Leader> {
         if !self.addresses.has_others() {
-            // Each partition of each fetch comes by here.
+            // Fast path: this runs for every partition of every fetch.
             return None;
         }
         let index = partition.index.get() as usize;
@@ -161,21 +161,21 @@ impl Cluster {
         (is_found && !is_avoided).then_some(Leader { shard: NodeShard { way, shard }, epoch })
     }
 
-    /// The epoch in which a shard leads a partition; -1 where it does not, as far as known.
+    /// Returns the epoch in which `shard` leads a partition, or -1 if it is not known to lead it.
     pub(crate) fn epoch_on(&self, now: Duration, shard: NodeShard, partition: PartitionId) -> LeaderEpoch {
         let leader = self.leader(now, partition).filter(|leader| leader.shard == shard);
         leader.map_or(LeaderEpoch(-1), |leader| leader.epoch)
     }
 
-    /// The shard that owns a partition on the node that the client is connected to, as far as known.
+    /// Returns the shard that owns a partition on the node that the client is connected to, if known.
     pub(crate) fn owner(&self, partition: PartitionId) -> Option<ShardId> {
         self.topic_by_id(partition.topic)?.owners.get(partition.index.get() as usize).copied()
     }
 
-    /// The topic of that name, or `None` after noting that it has to be asked for.
+    /// Returns the topic with that name, or queues a metadata request and returns `None`.
     ///
     /// # Errors
-    /// When the broker said that there is none. Said once: the next call asks again.
+    /// Returns an error if the broker reported that the topic does not exist. It is returned once; the next call sends a new request.
     pub(crate) fn want(&mut self, name: &str) -> Result<Option<Arc<Topic>>, ClientError> {
         if !self.topics.contains_key(name) {
             self.topics.insert(Arc::from(name), Entry { stale: true, ..Entry::default() });
@@ -197,17 +197,17 @@ impl Cluster {
         }
     }
 
-    /// Whether what is known of that name is being asked for again.
+    /// Returns whether the topic's metadata is being refreshed.
     pub(crate) fn is_stale(&self, name: &str) -> bool {
         self.topics.get(name).is_some_and(|entry| entry.stale)
     }
 
-    /// Whether a name came to be asked for since the last call.
+    /// Returns whether a new topic name was queued since the last call.
     pub(crate) fn take_newly_wanted(&mut self) -> bool {
         core::mem::take(&mut self.newly_wanted)
     }
 
-    /// Names that have to be asked for.
+    /// Returns the topic names whose metadata must be requested.
     pub(crate) fn stale(&mut self) -> Vec<String> {
         if !self.has_stale {
             return Vec::new();
@@ -218,7 +218,7 @@ impl Cluster {
         stale
     }
 
-    /// The owner of a partition turned out to be another one.
+    /// Marks a topic stale because one of its partitions has a different owner.
     pub(crate) fn handle_wrong_owner(&mut self, topic: TopicId) {
         if let Some(entry) = self.names.get(&topic).and_then(|name| self.topics.get_mut(name)) {
             entry.stale = true;
@@ -226,15 +226,15 @@ impl Cluster {
         }
     }
 
-    /// Nobody is known to own a partition that there has been.
+    /// Handles a previously known partition that has no known owner.
     pub(crate) fn handle_no_owner(&mut self, topic: TopicId) {
         self.lacks_owner = true;
         self.handle_wrong_owner(topic);
     }
 
-    /// That shard says that it does not lead these partitions. Whoever is known by now for a newer leader is asked.
+    /// Handles a shard's report that it does not lead these partitions. If a newer leader is already known, it is not avoided.
     pub(crate) fn handle_not_leading(&mut self, now: Duration, shard: NodeShard, partitions: &[PartitionId]) {
-        // Once for all of them, which may be thousands.
+        // Prune once for all partitions, of which there may be thousands.
         self.avoided.retain(|_, until| now < *until);
         for &partition in partitions {
             if self.leader(now, partition).is_some_and(|leader| leader.shard == shard) {
@@ -243,7 +243,7 @@ impl Cluster {
         }
     }
 
-    /// The way to another node is lost: others may lead what it has led.
+    /// Handles a lost connection to another node, whose partitions may now have other leaders.
     pub(crate) fn handle_node_lost(&mut self, node: NodeId) {
         for entry in self.topics.values_mut() {
             let mut leaders = entry.topic.iter().flat_map(|topic| &topic.leaders);
@@ -254,24 +254,24 @@ impl Cluster {
         }
     }
 
-    /// Something of a topic does not go straight to its leader.
+    /// Records that some traffic of a topic is not sent directly to its leader.
     pub(crate) fn note_roundabout(&mut self, topic: TopicId) {
         self.roundabout.insert(topic);
     }
 
-    /// Whether that is so of any.
+    /// Returns whether any topic has traffic that is not sent directly to its leader.
     pub(crate) fn has_roundabout(&self) -> bool {
         !self.roundabout.is_empty()
     }
 
-    /// Their leaders are asked for again.
+    /// Requests the leaders of indirectly routed topics again.
     pub(crate) fn refresh_roundabout(&mut self) {
         for topic in core::mem::take(&mut self.roundabout) {
             self.handle_wrong_owner(topic);
         }
     }
 
-    /// Where no other node is known, one topic is asked for again: the answer names all nodes.
+    /// If no other node is known, refreshes one topic, because the response lists all nodes.
     pub(crate) fn look_for_others(&mut self) {
         let is_alone = self.asks_leaders() && !self.addresses.has_others();
         if let Some(entry) = self.topics.values_mut().find(|entry| is_alone && entry.topic.is_some()) {
@@ -279,24 +279,24 @@ impl Cluster {
         }
     }
 
-    /// The node that answers does not know who leads, or does not say.
+    /// Stops requesting leaders, because the home node does not know or report them.
     pub(crate) const fn handle_no_leaders(&mut self) {
         self.asks_leaders = false;
     }
 
-    /// Nobody wants to know of other nodes.
+    /// Restricts the client to its home node and forgets the others.
     pub(crate) fn keep_to_one_node(&mut self) {
         self.keeps_to_one_node = true;
         self.addresses.handle_others(Vec::new());
         self.handle_aged();
     }
 
-    /// Whether there was a partition that nobody is known to own, since the last call.
+    /// Returns whether a partition without a known owner was encountered since the last call.
     pub(crate) fn take_lacks_owner(&mut self) -> bool {
         core::mem::take(&mut self.lacks_owner)
     }
 
-    /// What is known of that name turned out to be outdated.
+    /// Marks a topic's metadata as stale.
     pub(crate) fn handle_outdated(&mut self, name: &str) {
         if let Some(entry) = self.topics.get_mut(name) {
             entry.stale = true;
@@ -304,7 +304,7 @@ impl Cluster {
         }
     }
 
-    /// A topic of that name was created or deleted.
+    /// Handles the creation or deletion of a topic with that name.
     pub(crate) fn handle_renewed(&mut self, name: &str) {
         if let Some(entry) = self.topics.get_mut(name) {
             (entry.stale, entry.doubted, entry.refused) = (true, true, None);
@@ -313,7 +313,7 @@ impl Cluster {
         }
     }
 
-    /// A broker greeted us at `endpoint`. Behind it may be a restart with other shards: every topic is asked for again.
+    /// Handles a handshake with the broker at `endpoint`. It may have restarted with different shards, so every topic is refreshed.
     pub(crate) fn handle_greeting(&mut self, endpoint: &Endpoint, hello: &HelloResponse) {
         (self.home, self.asks_leaders) = (hello.node, true);
         self.addresses.handle_greeting(endpoint, hello.node);
@@ -325,7 +325,7 @@ impl Cluster {
         self.handle_aged();
     }
 
-    /// Everything that is known may be outdated. Names that there were no topics of are forgotten: whoever still wants one asks again.
+    /// Marks all metadata stale. Entries for nonexistent topics are dropped; they are requested again when needed.
     pub(crate) fn handle_aged(&mut self) {
         self.topics.retain(|_, entry| entry.refused.is_none());
         for entry in self.topics.values_mut() {
@@ -334,12 +334,12 @@ impl Cluster {
         }
     }
 
-    /// Whether the node that the client is connected to may not have heard yet of a topic that another one has told of.
+    /// Returns whether some topic is known only from another node, so that the home node may not know it yet.
     pub(crate) fn has_hearsay(&self) -> bool {
         self.topics.values().any(|entry| entry.is_hearsay(self.home))
     }
 
-    /// A node that does not know a topic of which another one has told is asked again for a while, as if it had said that it is behind.
+    /// If the home node does not know a topic that another node reported, treats it as lagging and retries for a while.
     pub(crate) fn doubt_denials(&mut self, now: Duration, topics: &mut [TopicMetadata]) {
         let unknown = ErrorCode::UnknownTopicOrPartition.number();
         for topic in topics.iter_mut().filter(|topic| topic.error == unknown) {
@@ -352,12 +352,13 @@ impl Cluster {
         }
     }
 
-    /// Metadata arrived; without leaders from a node that does not tell them. Returns the topics that are gone, and why.
+    /// Applies a metadata response, which has no leaders if the node does not report them. Returns the topics that are gone, with the
+    /// reason.
     pub(crate) fn handle_metadata(&mut self, metadata: LeadersResponse) -> Vec<(TopicId, ClientError)> {
         self.edition += 1;
         let LeadersResponse { cluster_id, nodes, topics, leaders } = metadata;
         self.cluster_id = cluster_id;
-        // They may have been asked for before nobody wanted to know of them.
+        // The request may have been sent before the client was restricted to one node.
         let nodes = if self.keeps_to_one_node { Vec::new() } else { nodes };
         self.addresses.handle_others(nodes);
         let is_alone = !self.addresses.has_others();
@@ -376,7 +377,7 @@ impl Cluster {
         let entry = self.topics.get_mut(&name)?;
         let refused = (metadata.error != 0).then(|| refusal(metadata));
         if refused.as_ref().is_some_and(|error| error.fault() == Fault::Retriable) {
-            // Stays as it was, and stale.
+            // The entry stays unchanged and stale.
             return None;
         }
         let known = entry.topic.take();
@@ -386,7 +387,7 @@ impl Cluster {
         if refused.is_none() {
             let owners = metadata.partitions.iter().map(|partition| partition.shard).collect();
             self.names.insert(metadata.id, Arc::clone(&name));
-            // Those of whom nothing newer is known are left alone for a while longer.
+            // Keep avoiding leaders for which the response has nothing new.
             let before = known.as_ref().map(|known| known.leaders.as_slice()).unwrap_or_default();
             let ends = [0, u32::MAX].map(|index| PartitionId::new(metadata.id, PartitionIndex(index)));
             let avoided = self.avoided.range(ends[0]..=ends[1]).map(|(&partition, _)| partition);
@@ -410,10 +411,10 @@ impl Cluster {
 }
 
 impl Topic {
-    /// The partition of that index.
+    /// Returns the ID of the partition with that index.
     ///
     /// # Errors
-    /// When the topic does not have as many.
+    /// Returns an error if the topic has no such partition.
     pub fn partition(&self, index: PartitionIndex) -> Result<PartitionId, ClientError> {
         if index.get() < self.partitions() {
             return Ok(PartitionId::new(self.id, index));

@@ -1,4 +1,4 @@
-//! One connection: bytes to answers and requests to bytes, greeting first, answers matched in the order of requests.
+//! The protocol state of one connection: performs the handshake, encodes requests, and matches responses in request order.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -14,27 +14,27 @@ use super::greeting::Introduction;
 use crate::error::ClientError;
 use crate::scram::{AwaitsChallenge, AwaitsOutcome, ScramError};
 
-/// Largest answer. Above the broker's own limit on requests: a fetch answer holds at least one whole batch.
+/// Maximum response size. It exceeds the broker's request limit because a fetch response holds at least one whole batch.
 const ANSWER_BYTES_MAX: u32 = 64 * 1024 * 1024;
 
-/// How the answer of a port begins that is for TLS, to a greeting without it.
+/// The first bytes that a TLS port sends in response to a plaintext handshake.
 const TLS_ALERT: [u8; 2] = [0x15, 0x03];
 
-/// An answer together with what its request was for.
+/// A response together with the purpose of its request.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) purpose: Purpose,
-    /// The body's bytes, or the error that the broker answered with.
+    /// The body's bytes, or the error that the broker returned.
     pub(crate) body: Result<Bytes, ClientError>,
     pub(crate) payload: Bytes,
 }
 
-/// What arrived.
+/// The result of receiving a frame.
 #[derive(Debug)]
 pub(crate) enum Arrival {
-    /// The broker wants to know more before the greeting is over, and is being told.
+    /// The handshake needs another round trip; the next message has been queued.
     Asked,
-    /// The greeting is over: requests may be sent.
+    /// The handshake is complete: requests may be sent.
     Greeted(HelloResponse),
     Answer(Answer),
 }
@@ -46,15 +46,15 @@ pub(crate) struct Connection {
     received: BytesMut,
     transmit: Vec<Bytes>,
     transmit_bytes: usize,
-    /// Requests in `transmit` that are never answered.
+    /// Requests in `transmit` that get no response.
     unanswered: Vec<Purpose>,
-    /// The same of what was taken to be sent, until the socket has it.
+    /// Requests without a response that were handed to the driver but are not yet written to the socket.
     leaving: Vec<Purpose>,
-    /// When it should have that.
+    /// The deadline for writing `leaving` to the socket.
     left_by: Duration,
 }
 
-/// Each phase is a type of its own: before the greeting's answer there is no way to send a request.
+/// Each phase has its own type, so that a request cannot be sent before the handshake completes.
 #[derive(Debug)]
 enum Phase {
     Greeting(Greeting),
@@ -65,16 +65,16 @@ enum Phase {
 #[derive(Debug)]
 struct Greeting {
     deadline: Duration,
-    /// What follows where the client speaks for somebody.
+    /// The authentication step that follows the hello, if any.
     introduction: Option<Introduction>,
 }
 
 #[derive(Debug)]
 struct LoggingIn {
     deadline: Duration,
-    /// What the greeting gave.
+    /// The response to the hello.
     hello: HelloResponse,
-    /// What the broker's next message is for.
+    /// The message expected next from the broker.
     step: LoginStep,
 }
 
@@ -89,11 +89,11 @@ enum LoginStep {
 struct Ready {
     correlation_next: u32,
     waiting: VecDeque<Waiting>,
-    /// Largest frame that the broker takes.
+    /// Largest frame that the broker accepts.
     frame_bytes_max: u32,
 }
 
-/// A request without an answer yet.
+/// A request that is waiting for its response.
 #[derive(Debug)]
 struct Waiting {
     correlation: u32,
@@ -103,7 +103,7 @@ struct Waiting {
 }
 
 impl Connection {
-    /// Begins the greeting on a connection that was just established.
+    /// Starts the handshake on a newly established connection.
     pub(super) fn new(client_name: &str, introduction: Option<Introduction>, deadline: Duration) -> Self {
         let hello = HelloRequest {
             version_min: PROTOCOL_VERSION,
@@ -124,12 +124,12 @@ impl Connection {
         connection
     }
 
-    /// Whether requests can be sent.
+    /// Returns whether requests can be sent.
     pub(crate) const fn is_ready(&self) -> bool {
         matches!(self.phase, Phase::Ready(_))
     }
 
-    /// Largest frame that the broker takes; `None` during the greeting.
+    /// Returns the largest frame that the broker accepts, or `None` during the handshake.
     pub(crate) const fn frame_bytes_max(&self) -> Option<u32> {
         match &self.phase {
             Phase::Greeting(_) | Phase::LoggingIn(_) => None,
@@ -137,7 +137,7 @@ impl Connection {
         }
     }
 
-    /// Requests without an answer.
+    /// Returns the number of requests waiting for a response.
     pub(crate) fn waiting(&self) -> usize {
         match &self.phase {
             Phase::Greeting(_) | Phase::LoggingIn(_) => 0,
@@ -145,12 +145,12 @@ impl Connection {
         }
     }
 
-    /// Bytes that were not yet taken by [`Connection::poll_transmit`].
+    /// Returns the number of bytes not yet taken by [`Connection::poll_transmit`].
     pub(crate) const fn transmit_bytes(&self) -> usize {
         self.transmit_bytes
     }
 
-    /// When the oldest answer is overdue, or the socket should have taken requests without one.
+    /// Returns the deadline of the oldest pending response, or for writing requests that get no response.
     pub(crate) fn deadline(&self) -> Option<Duration> {
         match &self.phase {
             Phase::Greeting(greeting) => Some(greeting.deadline),
@@ -162,7 +162,7 @@ impl Connection {
         }
     }
 
-    /// When the oldest answer is overdue.
+    /// Returns the deadline of the oldest pending response.
     pub(crate) fn answer_deadline(&self) -> Option<Duration> {
         match &self.phase {
             Phase::Greeting(_) | Phase::LoggingIn(_) => None,
@@ -170,15 +170,15 @@ impl Connection {
         }
     }
 
-    /// Bytes came in; what they complete is told by [`Connection::poll_arrival`].
+    /// Buffers received bytes. [`Connection::poll_arrival`] returns the frames that they complete.
     pub(crate) fn handle_received(&mut self, bytes: &[u8]) {
         self.received.extend_from_slice(bytes);
     }
 
-    /// Sends a request that will be answered.
+    /// Sends a request that expects a response.
     ///
     /// # Panics
-    /// During the greeting.
+    /// Panics during the handshake.
     pub(crate) fn send<T: Body>(
         &mut self,
         api: Api,
@@ -192,10 +192,10 @@ impl Connection {
         ready.waiting.push_back(Waiting { correlation, api, deadline, purpose });
     }
 
-    /// Sends a request that is never answered: it is over when the socket has it.
+    /// Sends a request that gets no response. It is complete once it is written to the socket.
     ///
     /// # Panics
-    /// During the greeting.
+    /// Panics during the handshake.
     pub(crate) fn send_unanswered<T: Body>(
         &mut self,
         api: Api,
@@ -207,15 +207,15 @@ impl Connection {
         self.unanswered.push(purpose);
     }
 
-    /// The socket has what [`Connection::poll_transmit`] gave last. Returns the requests that are over with that.
+    /// Handles the write of the last [`Connection::poll_transmit`] output to the socket. Returns the requests that this completes.
     pub(crate) fn handle_sent(&mut self) -> impl Iterator<Item = Purpose> {
         self.leaving.drain(..)
     }
 
-    /// What the bytes received so far complete; `None` when more are needed.
+    /// Processes the next received frame. Returns `None` if more bytes are needed.
     ///
     /// # Errors
-    /// When the peer broke the protocol or refused the greeting: the connection has to be closed.
+    /// Returns an error if the peer violated the protocol or rejected the handshake. The connection must then be closed.
     pub(crate) fn poll_arrival(&mut self) -> Result<Option<Arrival>, ClientError> {
         if !self.is_ready() && self.received.starts_with(&TLS_ALERT) {
             let message =
@@ -286,7 +286,7 @@ impl Connection {
         }
     }
 
-    /// Everything that is to be sent, in order. The socket should have it by `left_by`.
+    /// Takes all bytes to send, in order. They should be written to the socket by `left_by`.
     pub(crate) fn poll_transmit(&mut self, left_by: Duration) -> Option<Vec<Bytes>> {
         self.left_by = left_by;
         self.transmit_bytes = 0;
@@ -294,7 +294,7 @@ impl Connection {
         (!self.transmit.is_empty()).then(|| core::mem::take(&mut self.transmit))
     }
 
-    /// Ends the connection; what was asked and not answered, or not even sent.
+    /// Closes the connection. Returns the requests that are unsent or still waiting for a response.
     pub(crate) fn close(self) -> impl Iterator<Item = Purpose> {
         let waiting = match self.phase {
             Phase::Greeting(_) | Phase::LoggingIn(_) => VecDeque::new(),
@@ -338,7 +338,7 @@ impl Connection {
 }
 
 const GREETING_CORRELATION: u32 = 0;
-/// Kafka's number of the way to log in.
+/// Kafka's number for this SASL mechanism.
 const SCRAM_SHA_256: u8 = 1;
 
 impl LoggingIn {
@@ -353,13 +353,13 @@ impl LoggingIn {
         }
         let asked = if matches!(self.step, LoginStep::Vouched) { Api::Vouch } else { Api::Login };
         if header.api != asked.number() {
-            return Err(ClientError::Protocol { violation: "an answer before the login" });
+            return Err(ClientError::Protocol { violation: "an unexpected response during authentication" });
         }
         Ok(())
     }
 }
 
-/// The broker does not know the password either, or says what no broker would.
+/// Builds the error for a broker that failed to prove that it knows the credential, or sent an invalid message.
 fn not_to_be_trusted(error: ScramError) -> ClientError {
     let message = format!("the broker has not proved that it knows the user: {error}");
     ClientError::Refused { code: ErrorCode::InvalidRequest, message }
@@ -371,7 +371,9 @@ impl Greeting {
             return Err(refusal(header, body));
         }
         if header.api != Api::Hello.number() || header.correlation != GREETING_CORRELATION {
-            return Err(ClientError::Protocol { violation: "the first answer is not that to the greeting" });
+            return Err(ClientError::Protocol {
+                violation: "the first response does not match the handshake",
+            });
         }
         let hello: HelloResponse = frame::decode(body)?;
         if hello.version != PROTOCOL_VERSION {
@@ -390,20 +392,20 @@ impl Greeting {
 impl Ready {
     fn handle_answer(&mut self, header: &FrameHeader) -> Result<Purpose, ClientError> {
         let Some(waiting) = self.waiting.pop_front() else {
-            return Err(ClientError::Protocol { violation: "an answer that nobody asked for" });
+            return Err(ClientError::Protocol { violation: "a response without a request" });
         };
         if (waiting.correlation, waiting.api.number()) != (header.correlation, header.api) {
-            // The request counts as lost: whoever closes the connection finds it still waiting.
+            // Put the request back, so that closing the connection reports it as lost.
             self.waiting.push_front(waiting);
             return Err(ClientError::Protocol {
-                violation: "answers are not in the order of their requests",
+                violation: "responses are not in the order of their requests",
             });
         }
         Ok(waiting.purpose)
     }
 }
 
-/// The error that an answer carries.
+/// Returns the error that a response carries.
 fn refusal(header: &FrameHeader, body: &[u8]) -> ClientError {
     match frame::decode::<ErrorBody>(body) {
         Ok(body) => ClientError::refused(header.error, body.message),

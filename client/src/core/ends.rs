@@ -1,4 +1,4 @@
-//! Where partitions begin and end, many of them in one request to the shard that owns them.
+//! Requests the start and end offsets of many partitions in one request to the shard that owns them.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
@@ -15,32 +15,32 @@ use super::connection::Connection;
 use super::{Purpose, RequestId};
 use crate::error::ClientError;
 
-/// Partitions in one request: the broker looks for 256 offsets at once, and each partition has two ends.
+/// Maximum partitions per request: the broker looks up 256 offsets at once, and each partition needs two.
 pub(crate) const PARTITIONS_MAX: usize = 128;
 
-/// Where a partition begins and ends.
+/// The start and end offsets of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PartitionEnds {
     /// The first offset that is stored.
     pub start: Offset,
-    /// Where it ends for readers: at the first record of an open transaction, or else at `stored_end`.
+    /// The end offset for readers: the first record of an open transaction, or else `stored_end`.
     pub end: Offset,
-    /// The offset behind the last record that is stored for good, in an open transaction or not.
+    /// The offset after the last durably stored record, including records in open transactions.
     pub stored_end: Offset,
 }
 
 impl PartitionEnds {
-    /// For programs that test what they make of them.
+    /// Creates a value for use in tests of application code.
     pub const fn new(start: Offset, end: Offset) -> Self {
         Self { start, end, stored_end: end }
     }
 }
 
-/// The ends of the partitions that were asked for, in their order; an error where one could not tell them.
+/// The offsets of the requested partitions in request order, with an error for each lookup that failed.
 pub(crate) type Ends = Vec<Result<PartitionEnds, ErrorCode>>;
 
-/// Questions without an answer. Owned by one client.
+/// The pending offset requests of one client.
 #[derive(Debug, Default)]
 pub(super) struct EndsRequests {
     pending: BTreeMap<RequestId, Pending>,
@@ -56,7 +56,7 @@ struct Pending {
 }
 
 impl EndsRequests {
-    /// Takes a question about at most [`PARTITIONS_MAX`] partitions of one shard; it is given up at `deadline`.
+    /// Queues a request for at most [`PARTITIONS_MAX`] partitions of one shard. It times out at `deadline`.
     pub(super) fn ask(
         &mut self,
         id: RequestId,
@@ -67,19 +67,19 @@ impl EndsRequests {
         self.pending.insert(id, Pending { shard, partitions, deadline, sent: false });
     }
 
-    /// Nobody waits for the answer any more.
+    /// Discards a request whose response is no longer needed.
     pub(super) fn forget(&mut self, id: RequestId) {
         self.pending.remove(&id);
         self.answers.retain(|(answered, _)| *answered != id);
     }
 
-    /// What may be sent now, and to which shard.
+    /// Returns the requests that are ready to send, each with its shard.
     pub(super) fn due(&self) -> Vec<(RequestId, ShardId)> {
         let due = self.pending.iter().filter(|(_, pending)| !pending.sent);
         due.map(|(&id, pending)| (id, pending.shard)).collect()
     }
 
-    /// Sends one.
+    /// Sends the request `id`.
     pub(super) fn send(&mut self, id: RequestId, connection: &mut Connection, deadline: Duration) {
         let Some(pending) = self.pending.get_mut(&id) else { return };
         pending.sent = true;
@@ -93,10 +93,10 @@ impl EndsRequests {
         connection.send(Api::ListOffsets, &body, Vec::new(), deadline, Purpose::Ends(id));
     }
 
-    /// The broker answered.
+    /// Handles the broker's response.
     ///
     /// # Errors
-    /// When the answer does not fit its request; the connection has to be closed.
+    /// Returns an error if the response does not match its request. The connection must then be closed.
     pub(super) fn handle_answer(
         &mut self,
         id: RequestId,
@@ -117,14 +117,14 @@ impl EndsRequests {
         Ok(())
     }
 
-    /// The connection was lost before the answer: it is asked again.
+    /// Queues a request again after its connection was lost.
     pub(super) fn handle_lost(&mut self, id: RequestId) {
         if let Some(pending) = self.pending.get_mut(&id) {
             pending.sent = false;
         }
     }
 
-    /// Time passed: what is beyond its deadline is given up.
+    /// Fails requests whose deadline has passed.
     pub(super) fn handle_timeout(&mut self, now: Duration) {
         let overdue = self.pending.iter().filter(|(_, pending)| now >= pending.deadline);
         for id in overdue.map(|(&id, _)| id).collect::<Vec<_>>() {
@@ -132,12 +132,12 @@ impl EndsRequests {
         }
     }
 
-    /// The next answer.
+    /// Returns the next completed request.
     pub(super) fn poll_answer(&mut self) -> Option<(RequestId, Result<Ends, ClientError>)> {
         self.answers.pop_front()
     }
 
-    /// When time alone changes something.
+    /// Returns the earliest deadline.
     pub(super) fn deadline(&self) -> Option<Duration> {
         self.pending.values().map(|pending| pending.deadline).min()
     }

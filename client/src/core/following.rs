@@ -1,4 +1,4 @@
-//! Topics that a consumer reads whole: partitions that are added to them are read, too.
+//! Topics that a consumer reads in full: partitions added to them are assigned automatically.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use ringmain_wire::ids::{PartitionIndex, TopicId};
 
 use super::{ClientCore, ConsumerKey, Topic};
 
-/// How often it is asked whether such a topic has more partitions: whoever reads it waits that long for their first records.
+/// How often followed topics are checked for new partitions. A reader may wait this long for their first records.
 const ASKED_EVERY: Duration = Duration::from_secs(5);
 
 /// The topics that consumers of one client follow.
@@ -21,40 +21,40 @@ pub(super) struct Following {
 #[derive(Debug)]
 struct Followed {
     name: Arc<str>,
-    /// Those that the consumer was told to read, or not to.
+    /// The number of partitions already handled, whether or not the consumer reads them.
     partitions: u32,
 }
 
 impl Following {
-    /// When to ask again.
+    /// Returns the time of the next check.
     pub(super) fn deadline(&self) -> Option<Duration> {
         (!self.topics.is_empty()).then_some(self.ask_at)
     }
 
-    /// The consumer is no more.
+    /// Removes the topics of a closed consumer.
     pub(super) fn handle_closed(&mut self, consumer: ConsumerKey) {
         self.topics.retain(|&(key, _), _| key != consumer);
     }
 }
 
 impl ClientCore {
-    /// Reads partitions that are added to `topic` after it was as it is given here, from their first record on.
+    /// Automatically reads, from their first record, all partitions beyond those that `topic` has in the given metadata.
     pub fn follow(&mut self, now: Duration, consumer: ConsumerKey, topic: &Topic) {
         if self.following.topics.is_empty() {
             self.following.ask_at = now.saturating_add(ASKED_EVERY);
         }
         let followed = Followed { name: Arc::clone(&topic.name), partitions: topic.partitions() };
         self.following.topics.insert((consumer, topic.id), followed);
-        // What is known may be newer.
+        // The cached metadata may already be newer.
         self.assign_added();
     }
 
-    /// Reads no partitions that are added to a topic from now on.
+    /// Stops assigning partitions that are added to a topic.
     pub(crate) fn unfollow(&mut self, consumer: ConsumerKey, topic: TopicId) {
         self.following.topics.remove(&(consumer, topic));
     }
 
-    /// Notes that topics which are followed have to be asked for, if it is time.
+    /// Marks the metadata of followed topics as stale if a check is due.
     pub(super) fn look_for_added(&mut self, now: Duration) {
         if self.following.deadline().is_some_and(|due| due <= now) {
             self.following.ask_at = now.saturating_add(ASKED_EVERY);
@@ -64,7 +64,7 @@ impl ClientCore {
         }
     }
 
-    /// Assigns partitions that have come to be known. A topic that is gone is followed no further, whatever has its name.
+    /// Assigns newly discovered partitions. A deleted topic is no longer followed, even if another topic takes its name.
     pub(super) fn assign_added(&mut self) {
         let Self { following, cluster, consumers, .. } = self;
         following.topics.retain(|&(key, id), followed| {

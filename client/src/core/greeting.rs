@@ -1,4 +1,4 @@
-//! How the connections of a client begin.
+//! The handshake and authentication of a client's connections.
 
 use core::time::Duration;
 
@@ -10,31 +10,31 @@ use crate::error::{ClientError, Fault};
 use crate::scram::AwaitsChallenge;
 use crate::security::Logins;
 
-/// For whom all connections of a client speak.
+/// The identity with which all connections of a client authenticate.
 #[derive(Debug, Default)]
 pub(super) struct Speaker {
     is: Somebody,
-    /// The broker has refused to serve him, and will not think otherwise by itself.
+    /// Whether the broker has rejected this identity, so that retrying will not help.
     is_turned_away: bool,
 }
 
 #[derive(Debug, Default)]
 enum Somebody {
-    /// For nobody in particular.
+    /// An anonymous client.
     #[default]
     Anybody,
-    /// For a user, whose password it knows.
+    /// A user that authenticates with a password.
     User(Logins),
-    /// For somebody who has shown the gateway of the same node who he is.
+    /// A caller that the same node's gateway has authenticated.
     Vouched(VouchRequest),
 }
 
-/// What one connection says of that behind hello.
+/// The authentication step that a connection sends after the hello.
 #[derive(Debug)]
 pub(super) enum Introduction {
-    /// First that, and then the proof.
+    /// A SCRAM login: this message first, then the proof.
     Login(AwaitsChallenge),
-    /// All at once.
+    /// Impersonation, which takes a single request.
     Vouch(VouchRequest),
 }
 
@@ -47,7 +47,7 @@ impl Speaker {
         }
     }
 
-    /// A connection could not even greet as it should.
+    /// Handles a failed handshake.
     pub(super) fn handle_failed(&mut self, error: &ClientError) {
         let is_refused = matches!(error, ClientError::Refused { .. });
         self.is_turned_away |= is_refused && error.fault() == Fault::Caller;
@@ -55,22 +55,22 @@ impl Speaker {
 }
 
 impl ClientCore {
-    /// Connections log in from now on.
+    /// Makes new connections authenticate with a password.
     pub(crate) fn log_in(&mut self, logins: Logins) {
         self.speaker.is = Somebody::User(logins);
     }
 
-    /// Connections speak from now on for somebody who needs no password here.
+    /// Makes new connections act on behalf of a caller that the gateway has already authenticated.
     pub(crate) fn vouch(&mut self, request: VouchRequest) {
         self.speaker.is = Somebody::Vouched(request);
     }
 
-    /// Whether the broker has refused to serve whom the connections speak for, and will not think otherwise by itself.
+    /// Returns whether the broker has rejected the client's identity, so that retrying will not help.
     pub(crate) const fn is_turned_away(&self) -> bool {
         self.speaker.is_turned_away
     }
 
-    /// Greets on a connection that was just established.
+    /// Starts the handshake on a newly established connection.
     pub(super) fn greet(&mut self, now: Duration) -> Connection {
         let deadline = now.saturating_add(self.config.connect_timeout);
         Connection::new(&self.config.client_name, self.speaker.introduce(), deadline)

@@ -1,5 +1,5 @@
-//! Questions to whichever broker answers that have come since [`Request`](super::Request) was first released: programs match that
-//! one in full, so it takes no more.
+//! Requests to any broker that were added after [`Request`](super::Request) was first released. Programs match that enum exhaustively, so
+//! it cannot gain variants.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
@@ -23,44 +23,44 @@ use super::tries::Tries;
 use super::{Purpose, RequestId};
 use crate::error::{ClientError, Fault};
 
-/// What is asked. Each may be asked twice.
+/// A request. Each one is safe to send twice.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Inquiry {
-    /// Which nodes the cluster has.
+    /// Describes the cluster's nodes.
     Cluster,
-    /// How the replicas of this topic stand.
+    /// Returns the status of a topic's replicas.
     Replicas(String),
-    /// Which topics the node knows that answers.
+    /// Lists the topics that the responding node knows.
     Topics,
-    /// What carries out the IO of each node.
+    /// Returns the IO driver of each node.
     Drivers,
-    /// Which users there are.
+    /// Lists users.
     Users,
-    /// What is to become of a user.
+    /// Creates, changes or deletes a user.
     AlterUser(AlterUserRequest),
-    /// What topics take on the disks of the node that answers.
+    /// Returns the disk usage of topics on the responding node.
     TopicSizes,
-    /// Which partitions take most of their shards.
+    /// Returns the partitions that cause most of their shard's load.
     Hot(HotRequest),
-    /// Which permissions there are.
+    /// Lists ACLs.
     Acls,
-    /// What is to become of permissions.
+    /// Changes ACLs.
     AlterAcls(AlterAclsRequest),
-    /// Which quotas there are.
+    /// Lists quotas.
     Quotas,
-    /// What is to become of some.
+    /// Changes quotas.
     AlterQuota(QuotaEntry),
-    /// Where partitions are, and what moves.
+    /// Returns the placement of partitions and the moves in progress.
     Layout(LayoutRequest),
-    /// Where some are to be.
+    /// Moves partitions.
     Reassign(ReassignRequest),
-    /// A node is to leave.
+    /// Decommissions a node.
     Decommission(DecommissionRequest),
-    /// What it costs to go on without lost disks, and whether that is accepted.
+    /// Reports what continuing without lost disks would lose, or accepts that loss.
     Recover(RecoverRequest),
-    /// Whether somebody whom the gateway serves knows a password.
+    /// Verifies the password of a gateway caller.
     CheckPassword(CheckPasswordRequest),
-    /// Whether this client may write to a topic.
+    /// Checks whether this client may write to a topic.
     CheckWrite(TopicId),
 }
 
@@ -101,10 +101,10 @@ impl Inquiry {
     }
 }
 
-/// The body of the answer, as it came.
+/// The raw response body, or an error.
 type Outcome = Result<Bytes, ClientError>;
 
-/// Questions without an answer. Owned by one client.
+/// The pending inquiries of one client.
 #[derive(Debug, Default)]
 pub(super) struct Inquiries {
     pending: BTreeMap<RequestId, Pending>,
@@ -122,7 +122,7 @@ struct Pending {
 }
 
 impl Inquiries {
-    /// Takes a question; it is given up at `deadline`.
+    /// Queues a request. It times out at `deadline`.
     pub(super) fn ask(&mut self, id: RequestId, inquiry: Inquiry, deadline: Duration) {
         let pending = Pending {
             inquiry,
@@ -135,13 +135,13 @@ impl Inquiries {
         self.pending.insert(id, pending);
     }
 
-    /// Nobody waits for the answer any more.
+    /// Discards a request whose response is no longer needed.
     pub(super) fn forget(&mut self, id: RequestId) {
         self.pending.remove(&id);
         self.answers.retain(|(answered, _)| *answered != id);
     }
 
-    /// Sends what may be sent now.
+    /// Sends all requests that are due.
     pub(super) fn send(&mut self, now: Duration, connection: &mut Connection, deadline: Duration) {
         for (&id, pending) in &mut self.pending {
             if pending.sent || now < pending.retry_at {
@@ -203,7 +203,7 @@ impl Inquiries {
         }
     }
 
-    /// The broker answered.
+    /// Handles the broker's response.
     pub(super) fn handle_answer(&mut self, now: Duration, id: RequestId, body: Outcome, jitter: &mut Jitter) {
         let Some(pending) = self.pending.get_mut(&id) else { return };
         if let Err(error) = &body {
@@ -218,14 +218,14 @@ impl Inquiries {
         }
     }
 
-    /// The connection was lost before the answer: it is asked again.
+    /// Queues a request again after its connection was lost.
     pub(super) fn handle_lost(&mut self, id: RequestId) {
         if let Some(pending) = self.pending.get_mut(&id) {
             pending.sent = false;
         }
     }
 
-    /// Time passed: what is beyond its deadline is given up.
+    /// Fails requests whose deadline has passed.
     pub(super) fn handle_timeout(&mut self, now: Duration) {
         let overdue = self.pending.iter().filter(|(_, pending)| now >= pending.deadline);
         for (id, api) in overdue.map(|(&id, pending)| (id, pending.inquiry.api())).collect::<Vec<_>>() {
@@ -233,12 +233,12 @@ impl Inquiries {
         }
     }
 
-    /// The next answer.
+    /// Returns the next completed request.
     pub(super) fn poll_answer(&mut self) -> Option<(RequestId, Outcome)> {
         self.answers.pop_front()
     }
 
-    /// When time alone changes something after `now`.
+    /// Returns the next deadline or retry time after `now`.
     pub(super) fn deadline(&self, now: Duration) -> Option<Duration> {
         let times = self.pending.values().flat_map(|pending| [pending.deadline, pending.retry_at]);
         times.filter(|&at| at > now).min()
@@ -252,12 +252,12 @@ impl Inquiries {
 }
 
 impl super::ClientCore {
-    /// Asks for moves, for a driver that sees by itself what comes of them.
+    /// Requests partition moves, for drivers that observe the result themselves.
     pub fn reassign(&mut self, now: Duration, request: ReassignRequest, timeout: Duration) -> RequestId {
         self.inquire(now, Inquiry::Reassign(request), timeout)
     }
 
-    /// The same for a node that is to leave.
+    /// Requests the decommissioning of a node, for drivers that observe the result themselves.
     pub fn decommission(
         &mut self,
         now: Duration,
@@ -267,7 +267,7 @@ impl super::ClientCore {
         self.inquire(now, Inquiry::Decommission(request), timeout)
     }
 
-    /// The same for a cluster that is to go on without lost disks.
+    /// Requests that the cluster continue without lost disks, for drivers that observe the result themselves.
     pub fn recover(&mut self, now: Duration, request: RecoverRequest, timeout: Duration) -> RequestId {
         self.inquire(now, Inquiry::Recover(request), timeout)
     }

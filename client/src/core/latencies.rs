@@ -1,8 +1,8 @@
-//! How long things took, counted in buckets.
+//! A latency histogram.
 
 use core::time::Duration;
 
-/// Where the buckets end, in microseconds; one more takes the rest.
+/// The upper bounds of the buckets, in microseconds. One more bucket holds larger values.
 const BOUNDS_US: [u64; 19] = [
     100,
     250,
@@ -33,17 +33,17 @@ pub struct Latencies {
 }
 
 impl Latencies {
-    /// How many were counted.
+    /// Returns the number of samples.
     pub fn count(&self) -> u64 {
         self.counts.iter().sum()
     }
 
-    /// All of them added up.
+    /// Returns the sum of all samples.
     pub const fn sum(&self) -> Duration {
         self.sum
     }
 
-    /// Where each bucket ends, and how many took no longer, those of the buckets before included. [`Latencies::count`] has the rest.
+    /// Returns each bucket's upper bound and cumulative count. [`Latencies::count`] also includes samples above the last bound.
     pub fn buckets(&self) -> impl Iterator<Item = (Duration, u64)> + use<> {
         BOUNDS_US.into_iter().zip(self.counts).scan(0, |within, (bound, count)| {
             *within += count;
@@ -51,8 +51,8 @@ impl Latencies {
         })
     }
 
-    /// The end of the first bucket within which that share stayed: 0.99 gives the 99th percentile, up to 2.5 times too long and never
-    /// too short. [`Duration::MAX`] beyond the last bucket, `None` where nothing was counted.
+    /// Returns the upper bound of the bucket that contains the given quantile: 0.99 gives the 99th percentile, up to 2.5 times too high but
+    /// never too low. Returns [`Duration::MAX`] beyond the last bucket, and `None` if there are no samples.
     pub fn quantile(&self, share: f64) -> Option<Duration> {
         let count = self.count();
         let wanted = ((count as f64 * share).ceil() as u64).clamp(count.min(1), count);
@@ -60,7 +60,7 @@ impl Latencies {
         (count > 0).then(|| bucket.map_or(Duration::MAX, |(bound, _)| bound))
     }
 
-    /// What was counted since `earlier`, a reading of the same client.
+    /// Returns the samples recorded since `earlier`, a snapshot from the same client.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {
         Self {
@@ -69,14 +69,14 @@ impl Latencies {
         }
     }
 
-    /// Counts so many that took so long.
+    /// Records `times` samples of duration `took`.
     pub(super) fn note(&mut self, took: Duration, times: u32) {
         let bucket = BOUNDS_US.partition_point(|&bound| Duration::from_micros(bound) < took);
         self.counts[bucket] += u64::from(times);
         self.sum = self.sum.saturating_add(took.saturating_mul(times));
     }
 
-    /// Counts what `other` has counted, too.
+    /// Adds the samples of `other`.
     pub(super) fn add(&mut self, other: &Self) {
         self.counts.iter_mut().zip(other.counts).for_each(|(count, more)| *count += more);
         self.sum = self.sum.saturating_add(other.sum);

@@ -1,5 +1,5 @@
-//! The connections that the client keeps: one for questions, and for each shard one to produce on and one a consumer. Those to other
-//! nodes than the one that answers questions lead to shards whose partitions they lead.
+//! The client's connections: one for control requests and, for each shard, one for producing and one per consumer. Connections to nodes
+//! other than the home node go to shards that lead partitions.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -12,29 +12,29 @@ use super::connection::Connection;
 use super::routes::{NodeShard, Way};
 use super::{ConnectionId, ConsumerKey, Effect, Endpoint, Purpose};
 
-/// What a connection is for. A fetch may be parked at the broker, and answers keep the order of requests: whatever must
-/// not wait for it goes another way.
+/// The purpose of a connection. A fetch may be parked at the broker and responses are in request order, so requests that must not wait for
+/// it use another lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Lane {
-    /// Questions, to whichever shard accepts.
+    /// Control requests, to whichever shard accepts the connection.
     Control,
-    /// The question whether a node is there, which waits behind no other.
+    /// Liveness probes, which must not queue behind other requests.
     Pulse(Way),
-    /// Produces and offsets, to the shard that owns the partition.
+    /// Produce and offset requests, to the shard that owns the partition.
     Requests(NodeShard),
     /// Fetches of one consumer.
     Fetch(ConsumerKey, NodeShard),
-    /// What a consumer that is member of a group asks as such, to whichever shard accepts.
+    /// The group requests of one member, to whichever shard accepts the connection.
     Group(ConsumerKey),
 }
 
 impl Lane {
-    /// The shard that has to be on the other side, if it matters.
+    /// Returns the shard that the connection must reach, if it matters.
     pub(super) fn shard(self) -> Option<ShardId> {
         self.node_shard().map(|node| node.shard)
     }
 
-    /// The same, and on which node.
+    /// Returns the node and shard that the connection must reach, if the shard matters.
     pub(super) const fn node_shard(self) -> Option<NodeShard> {
         match self {
             Self::Control | Self::Pulse(_) | Self::Group(_) => None,
@@ -42,7 +42,7 @@ impl Lane {
         }
     }
 
-    /// The node that it leads to.
+    /// Returns the node that the lane connects to.
     pub(super) const fn way(self) -> Way {
         match self {
             Self::Control | Self::Group(_) => Way::Home,
@@ -52,15 +52,16 @@ impl Lane {
     }
 }
 
-/// The way to one shard for one purpose, up or down.
+/// The connection state of one lane, whether up or down.
 #[derive(Debug)]
 struct Link {
     state: LinkState,
-    /// Failures since the last answer.
+    /// Failures since the last response.
     attempts: u32,
     /// When there was last something to send on it.
     wanted_at: Duration,
-    /// Whether there was since it went down: nobody dials for nothing, so that a broker that comes back is not stormed.
+    /// Whether there was something to send since the link went down. Unneeded links stay down, to avoid a connection storm on a restarted
+    /// broker.
     wanted: bool,
 }
 
@@ -75,15 +76,15 @@ enum LinkState {
 #[derive(Debug)]
 pub(super) struct Failure {
     pub(super) lane: Lane,
-    /// Where it led.
+    /// The remote endpoint.
     pub(super) endpoint: Endpoint,
-    /// Whether the greeting had been answered.
+    /// Whether the handshake had completed.
     pub(super) was_ready: bool,
-    /// What was asked and not answered.
+    /// The requests that got no response.
     pub(super) lost: Vec<Purpose>,
 }
 
-/// Others do the part of a node that cannot be reached directly, so it is dialled again so many times later.
+/// Backoff multiplier for direct connections, which can wait longer because requests go through another node meanwhile.
 const DIRECT_PATIENCE: u32 = 10;
 
 /// All links of one client.
@@ -95,7 +96,7 @@ pub(super) struct Links {
 }
 
 impl Links {
-    /// There is something to send on that way: it is dialled unless it is up.
+    /// Marks a lane as having something to send, so that it is connected unless it is up.
     pub(super) fn want(&mut self, now: Duration, lane: Lane) {
         let down = LinkState::Down { retry_at: Duration::ZERO };
         let link =
@@ -104,7 +105,7 @@ impl Links {
         link.wanted = true;
     }
 
-    /// The connection of a lane, if requests can be sent on it.
+    /// Returns the connection of a lane, if requests can be sent on it.
     pub(super) fn ready(&mut self, lane: Lane) -> Option<(ConnectionId, &mut Connection)> {
         match &mut self.links.get_mut(&lane)?.state {
             LinkState::Up { connection, wire, .. } if wire.is_ready() => Some((*connection, wire)),
@@ -112,13 +113,13 @@ impl Links {
         }
     }
 
-    /// Whether requests can be sent on a lane.
+    /// Returns whether requests can be sent on a lane.
     pub(super) fn is_ready(&self, lane: Lane) -> bool {
         let state = self.links.get(&lane).map(|link| &link.state);
         matches!(state, Some(LinkState::Up { wire, .. }) if wire.is_ready())
     }
 
-    /// Where a connection leads, established or not.
+    /// Returns the endpoint of a lane's connection, established or not.
     pub(super) fn dialled(&self, lane: Lane) -> Option<&Endpoint> {
         match &self.links.get(&lane)?.state {
             LinkState::Connecting { endpoint, .. } | LinkState::Up { endpoint, .. } => Some(endpoint),
@@ -126,7 +127,7 @@ impl Links {
         }
     }
 
-    /// Where an established connection leads.
+    /// Returns the endpoint of an established connection.
     pub(super) fn endpoint(&self, lane: Lane) -> Option<&Endpoint> {
         match &self.links.get(&lane)?.state {
             LinkState::Up { endpoint, .. } => Some(endpoint),
@@ -134,12 +135,12 @@ impl Links {
         }
     }
 
-    /// The lane of a connection that is still ours.
+    /// Returns the lane of a connection that is still in use.
     pub(super) fn lane(&self, connection: ConnectionId) -> Option<Lane> {
         self.lanes.get(&connection).copied()
     }
 
-    /// An established connection.
+    /// Returns the established connection of a lane.
     pub(super) fn wire(&mut self, lane: Lane) -> Option<&mut Connection> {
         match &mut self.links.get_mut(&lane)?.state {
             LinkState::Up { wire, .. } => Some(wire),
@@ -147,7 +148,7 @@ impl Links {
         }
     }
 
-    /// Lanes that may be dialled now.
+    /// Returns the lanes that may be dialled now.
     pub(super) fn due(&self, now: Duration) -> Vec<Lane> {
         let due = |lane: Lane, link: &Link| {
             let is_wanted = link.wanted || lane == Lane::Control;
@@ -156,10 +157,10 @@ impl Links {
         self.links.iter().filter(|&(&lane, link)| due(lane, link)).map(|(&lane, _)| lane).collect()
     }
 
-    /// Ways that nothing went for so long that another one is better made when it is needed.
+    /// Returns the lanes that have been idle long enough to be closed until they are needed again.
     pub(super) fn idle(&self, now: Duration, timeout: Duration) -> Vec<Lane> {
         let idle = |lane: Lane, link: &Link| {
-            // One that is wanted right now may have nothing to send only because its reader is slow.
+            // A lane that is wanted right now may have nothing to send only because its reader is slow.
             let is_unwanted = now > link.wanted_at;
             is_unwanted && link.idle_at(lane, timeout).is_some_and(|at| now >= at) && !link.is_busy()
         };
@@ -176,7 +177,7 @@ impl Links {
         Effect::Connect { connection, endpoint }
     }
 
-    /// A connection was established: the greeting begins.
+    /// Handles an established connection, on which the handshake begins.
     pub(super) fn handle_connected(&mut self, connection: ConnectionId, wire: Connection) {
         let Some(link) = self.lanes.get(&connection).and_then(|lane| self.links.get_mut(lane)) else {
             return;
@@ -187,7 +188,7 @@ impl Links {
         }
     }
 
-    /// What was given to the socket last is on its way. Returns the requests in it that nobody will answer.
+    /// Handles the completion of the last socket write. Returns the requests in it that get no response.
     pub(super) fn handle_sent(&mut self, connection: ConnectionId) -> Vec<Purpose> {
         let link = self.lanes.get(&connection).and_then(|lane| self.links.get_mut(lane));
         match link.map(|link| &mut link.state) {
@@ -199,14 +200,14 @@ impl Links {
         }
     }
 
-    /// An answer came: the broker serves.
+    /// Resets a lane's backoff after a response.
     pub(super) fn handle_served(&mut self, lane: Lane) {
         if let Some(link) = self.links.get_mut(&lane) {
             link.attempts = 0;
         }
     }
 
-    /// Takes a link down; it is dialled again after a while. `None` when it was down already.
+    /// Takes a link down and schedules a reconnect after a backoff. Returns `None` if it was already down.
     pub(super) fn fail(&mut self, now: Duration, lane: Lane, jitter: &mut Jitter) -> Option<Failure> {
         let link = self.links.get_mut(&lane)?;
         if matches!(link.state, LinkState::Down { .. }) {
@@ -218,12 +219,12 @@ impl Links {
         self.take_down(lane, retry_at)
     }
 
-    /// Takes a link down to dial it again at once.
+    /// Takes a link down to reconnect immediately.
     pub(super) fn redial(&mut self, now: Duration, lane: Lane) -> Option<Failure> {
         self.take_down(lane, now)
     }
 
-    /// Keeps no link for that purpose any more.
+    /// Removes a lane's link. Returns its connection, if any.
     pub(super) fn remove(&mut self, lane: Lane) -> Option<ConnectionId> {
         let link = self.links.remove(&lane)?;
         let connection = link.state.connection()?;
@@ -231,8 +232,8 @@ impl Links {
         Some(connection)
     }
 
-    /// Since when a node owes something, on any of them: an answer, or a connection. What a fetch may wait for is not owed, nor are
-    /// connections where another node does the part of this one until they stand.
+    /// Returns since when a node has had a response or connection outstanding on any lane. A fetch's allowed wait does not count, nor do
+    /// pending direct connections, since another node handles their requests meanwhile.
     pub(super) fn owed_since(
         &self,
         way: Way,
@@ -244,7 +245,7 @@ impl Links {
         let owed = its.filter_map(|(lane, link)| match &link.state {
             LinkState::Up { wire, .. } if wire.is_ready() => {
                 let owed = wire.answer_deadline()?.saturating_sub(request_timeout);
-                // A member waits less long for some answers, which were not owed before they were asked for.
+                // Some group requests have a shorter timeout; they cannot be outstanding since before they were sent.
                 Some(if matches!(lane, Lane::Group(_)) { owed.max(link.wanted_at) } else { owed })
             }
             LinkState::Down { .. } => None,
@@ -257,7 +258,7 @@ impl Links {
         owed.min()
     }
 
-    /// Since when a member of a group waits for an answer, which may take as long as others are in joining.
+    /// Returns since when a group member has been waiting for a response, which can take as long as other members take to join.
     pub(super) fn parked_since(&self) -> Option<Duration> {
         let members = self.links.iter().filter(|(lane, _)| matches!(lane, Lane::Group(_)));
         let parked = members.filter_map(|(_, link)| match &link.state {
@@ -267,12 +268,12 @@ impl Links {
         parked.min()
     }
 
-    /// All of them.
+    /// Returns all lanes.
     pub(super) fn lanes(&self) -> Vec<Lane> {
         self.links.keys().copied().collect()
     }
 
-    /// Lanes on which a consumer fetches.
+    /// Returns the lanes on which a consumer fetches.
     pub(super) fn fetch_lanes(&self, consumer: ConsumerKey) -> Vec<Lane> {
         self.links
             .keys()
@@ -281,18 +282,18 @@ impl Links {
             .collect()
     }
 
-    /// The connection of a lane, established or not.
+    /// Returns the connection of a lane, established or not.
     pub(super) fn connection(&self, lane: Lane) -> Option<ConnectionId> {
         self.links.get(&lane)?.state.connection()
     }
 
-    /// Lanes whose greeting, answer or establishment is overdue.
+    /// Returns the lanes whose connection attempt, handshake or response is overdue.
     pub(super) fn overdue(&self, now: Duration) -> Vec<Lane> {
         let overdue = |link: &Link| link.state.deadline().is_some_and(|deadline| now >= deadline);
         self.links.iter().filter(|(_, link)| overdue(link)).map(|(&lane, _)| lane).collect()
     }
 
-    /// The next bytes for a socket that is free; it should have them by `left_by`.
+    /// Returns the next bytes for a socket with no write in progress. They should be written by `left_by`.
     pub(super) fn poll_transmit(&mut self, left_by: Duration) -> Option<(ConnectionId, Vec<Bytes>)> {
         for link in self.links.values_mut() {
             if let LinkState::Up { connection, wire, sending, .. } = &mut link.state
@@ -306,12 +307,12 @@ impl Links {
         None
     }
 
-    /// Connections that are established.
+    /// Returns the number of established connections.
     pub(super) fn established(&self) -> usize {
         self.links.values().filter(|link| matches!(link.state, LinkState::Up { .. })).count()
     }
 
-    /// When time alone changes something after `now`.
+    /// Returns the next retry time, deadline or idle timeout after `now`.
     pub(super) fn deadline(&self, now: Duration, idle_timeout: Duration) -> Option<Duration> {
         let retries = self.links.values().filter_map(|link| match link.state {
             LinkState::Down { retry_at } => Some(retry_at),
@@ -340,12 +341,12 @@ impl Links {
 }
 
 impl Link {
-    /// When it counts as idle; never for the one on which the client hears of the cluster.
+    /// Returns when the link becomes idle; never for the control lane, which receives cluster metadata.
     fn idle_at(&self, lane: Lane, timeout: Duration) -> Option<Duration> {
         (lane != Lane::Control).then(|| self.wanted_at.saturating_add(timeout))
     }
 
-    /// Whether something is under way on it, or waits for it to be dialled.
+    /// Returns whether the link has work in progress or waiting for a connection.
     fn is_busy(&self) -> bool {
         match &self.state {
             LinkState::Down { .. } => self.wanted,

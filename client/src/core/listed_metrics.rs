@@ -1,35 +1,35 @@
-//! Every metric with its name, kind and meaning, for whatever collects them.
+//! Lists every metric with its name, type and description, for metrics collectors.
 
 use core::fmt;
 use core::time::Duration;
 
 use super::{CircuitState, ClientMetrics, Latencies};
 
-/// One of [`ClientMetrics::list`]. It is displayed in the text format of Prometheus.
+/// An entry of [`ClientMetrics::list`]. It is displayed in the Prometheus text format.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Metric {
-    /// Its name, which stays over releases. The unit comes last, and `_total` behind that of a counter.
+    /// The name, which is stable across releases. It ends with the unit, followed by `_total` for a counter.
     pub name: &'static str,
-    /// What it means, in one line.
+    /// A one-line description.
     pub help: &'static str,
-    /// Its kind, with its value.
+    /// The type and value.
     pub value: MetricValue,
 }
 
-/// The kind of a [`Metric`], with its value.
+/// The type and value of a [`Metric`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum MetricValue {
-    /// Counted since the client began; it never falls.
+    /// A total since the client started; it never decreases.
     Counter(f64),
-    /// How it is now.
+    /// A current value.
     Gauge(f64),
-    /// Latencies since the client began.
+    /// Latencies since the client started.
     Histogram(Box<Latencies>),
 }
 
 impl MetricValue {
-    /// `counter`, `gauge` or `histogram`.
+    /// Returns `counter`, `gauge` or `histogram`.
     pub const fn kind(&self) -> &'static str {
         match self {
             Self::Counter(_) => "counter",
@@ -40,7 +40,7 @@ impl MetricValue {
 }
 
 impl ClientMetrics {
-    /// All metrics, always the same ones in the same order: those of `ClientMetrics::default()` can be registered before there is a client.
+    /// Returns all metrics. The set and order never vary, so those of `ClientMetrics::default()` can be registered before a client exists.
     ///
     /// ```
     /// # let metrics = ringmain_client::ClientMetrics::default();
@@ -48,7 +48,7 @@ impl ClientMetrics {
     /// assert!(page.contains("# TYPE ringmain_client_connections gauge\nringmain_client_connections 0\n"));
     /// ```
     pub fn list(&self) -> Vec<Metric> {
-        // In full, so that a new field cannot be forgotten.
+        // Destructure exhaustively, so that a new field cannot be forgotten.
         let Self {
             records_delivered,
             records_failed,
@@ -89,32 +89,32 @@ impl ClientMetrics {
         #[rustfmt::skip]
         let rows = [
             ("ringmain_client_records_delivered_total", count(records_delivered), "Records that were stored."),
-            ("ringmain_client_records_failed_total", count(records_failed), "Records that were taken and have failed."),
+            ("ringmain_client_records_failed_total", count(records_failed), "Records that were accepted and then failed."),
             ("ringmain_client_records_rejected_total", count(records_rejected), "Records that the circuit breaker has refused."),
-            ("ringmain_client_delivery_seconds", MetricValue::Histogram(Box::new(delivery_latency)), "From taken to stored."),
-            ("ringmain_client_produce_requests_total", count(produce_requests), "Requests with batches, retries included."),
-            ("ringmain_client_produces_answered_total", count(produces_answered), "Requests with batches that were answered."),
-            ("ringmain_client_produce_seconds_total", time(produce_time), "How long those answers took."),
+            ("ringmain_client_delivery_seconds", MetricValue::Histogram(Box::new(delivery_latency)), "Time until a record is stored."),
+            ("ringmain_client_produce_requests_total", count(produce_requests), "Produce requests, retries included."),
+            ("ringmain_client_produces_answered_total", count(produces_answered), "Produce responses received."),
+            ("ringmain_client_produce_seconds_total", time(produce_time), "Total latency of produce requests."),
             ("ringmain_client_batches_sent_total", count(batches_sent), "Batches sent, retries included."),
             ("ringmain_client_batches_retried_total", count(batches_retried), "Batches sent again."),
             ("ringmain_client_sent_bytes_total", count(batch_bytes_sent), "Bytes of batches sent, after compression."),
             ("ringmain_client_buffered_bytes", gauge(buffered_bytes), "Memory taken by records without an outcome."),
-            ("ringmain_client_buffer_available_bytes", gauge(buffer_available_bytes), "What producers may buffer beyond that."),
-            ("ringmain_client_records_consumed_total", count(records_consumed), "Records given out by consumers."),
+            ("ringmain_client_buffer_available_bytes", gauge(buffer_available_bytes), "Free space in producer buffers."),
+            ("ringmain_client_records_consumed_total", count(records_consumed), "Records returned by consumers."),
             ("ringmain_client_fetched_bytes_total", count(batch_bytes_fetched), "Bytes of batches fetched, before decompression."),
-            ("ringmain_client_fetches_answered_total", count(fetches_answered), "Fetches that were answered."),
-            ("ringmain_client_fetch_seconds_total", time(fetch_time), "How long those answers took, with the wait for records."),
+            ("ringmain_client_fetches_answered_total", count(fetches_answered), "Fetch responses received."),
+            ("ringmain_client_fetch_seconds_total", time(fetch_time), "Total fetch latency, including the wait for records."),
             ("ringmain_client_lag_records", gauge(records_lag), "Lag of all partitions that are read, as of their last fetch."),
-            ("ringmain_client_lag_max_records", gauge(records_lag_max), "The largest lag of one of them."),
-            ("ringmain_client_commits_answered_total", count(commits_answered), "Commits of offsets that were answered."),
-            ("ringmain_client_commit_seconds_total", time(commit_time), "How long those answers took."),
+            ("ringmain_client_lag_max_records", gauge(records_lag_max), "The largest lag of a partition that is read."),
+            ("ringmain_client_commits_answered_total", count(commits_answered), "Offset commit responses received."),
+            ("ringmain_client_commit_seconds_total", time(commit_time), "Total latency of offset commits."),
             ("ringmain_client_connections", gauge(connections), "Connections that are established."),
             ("ringmain_client_connections_established_total", count(connections_established), "Connections that were established."),
             ("ringmain_client_connections_closed_total", count(connections_closed), "Connections that were established and have ended."),
             ("ringmain_client_connections_failed_total", count(connections_failed), "Connections that broke or could not be established."),
-            ("ringmain_client_connections_refused_total", count(connections_refused), "Connections for which a broker had no room."),
+            ("ringmain_client_connections_refused_total", count(connections_refused), "Connections that a broker at capacity refused."),
             ("ringmain_client_circuit_state", gauge(circuit), "The circuit breaker: 0 closed, 1 half open, 2 open."),
-            ("ringmain_client_circuit_opened_total", count(circuit_opened), "How often it has opened."),
+            ("ringmain_client_circuit_opened_total", count(circuit_opened), "How often the circuit breaker has opened."),
         ];
         rows.into_iter().map(|(name, value, help)| Metric { name, help, value }).collect()
     }

@@ -1,12 +1,12 @@
-//! What a client has done, and what it holds now.
+//! The client's counters and gauges.
 
 use core::time::Duration;
 
 use super::producer::ProduceCommand;
 use super::{CircuitState, ClientCore, Delivery, Fetched, Latencies};
 
-/// Counters of one client since it began, over all its producers and consumers, and some gauges. [`ClientMetrics::named_since`] makes
-/// rates and averages of them, [`ClientMetrics::list`] gives each with its name and kind.
+/// Counters of one client since it started, summed over its producers and consumers, and some gauges. [`ClientMetrics::named_since`]
+/// derives rates and averages from them; [`ClientMetrics::list`] returns each with its name and type.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClientMetrics {
@@ -22,7 +22,7 @@ pub struct ClientMetrics {
     pub batches_retried: u64,
     /// Bytes of batches sent, after compression, retries included.
     pub batch_bytes_sent: u64,
-    /// Records given out by consumers.
+    /// Records returned by consumers.
     pub records_consumed: u64,
     /// Bytes of batches that consumers fetched, before decompression.
     pub batch_bytes_fetched: u64,
@@ -34,41 +34,41 @@ pub struct ClientMetrics {
     pub connections: u64,
     /// Gauge: memory taken by records without an outcome, in bytes.
     pub buffered_bytes: u64,
-    /// Gauge: what all producers may buffer beyond that, in bytes.
+    /// Gauge: free buffer space of all producers, in bytes.
     pub buffer_available_bytes: u64,
     /// Gauge: the largest [lag](super::Position::lag) of a partition that is read.
     pub records_lag_max: u64,
     /// Connections that were established and have ended, for whatever reason.
     pub connections_closed: u64,
-    /// Connections for which a broker had no room; they count as failed, too.
+    /// Connections rejected by a broker at capacity; they also count as failed.
     pub connections_refused: u64,
-    /// Requests with batches that were answered.
+    /// Produce responses received.
     pub produces_answered: u64,
-    /// How long those answers took, added up.
+    /// Total latency of those produce requests.
     pub produce_time: Duration,
-    /// Fetches that were answered.
+    /// Fetch responses received.
     pub fetches_answered: u64,
-    /// How long those answers took, added up, with the wait for records.
+    /// Total latency of those fetches, including the wait for records.
     pub fetch_time: Duration,
-    /// Commits of offsets that were answered.
+    /// Offset commit responses received.
     pub commits_answered: u64,
-    /// How long those answers took, added up.
+    /// Total latency of those offset commits.
     pub commit_time: Duration,
-    /// Gauge: how the circuit breaker stands.
+    /// Gauge: the state of the circuit breaker.
     pub circuit: CircuitState,
-    /// How often it has opened.
+    /// How often the circuit breaker has opened.
     pub circuit_opened: u64,
-    /// Records that it has refused.
+    /// Records rejected by the circuit breaker.
     pub records_rejected: u64,
-    /// How long it took from when records were taken until they were stored, with lingering and retries. Each counts with the time of
-    /// the first one of its batch.
+    /// Time from accepting a record until it is stored, including linger and retries. Each record is counted with the latency of the first
+    /// record in its batch.
     pub delivery_latency: Latencies,
-    /// Gauge: the [lag](super::Position::lag) of all partitions that are read, added up.
+    /// Gauge: the total [lag](super::Position::lag) of all partitions that are read.
     pub records_lag: u64,
 }
 
 impl ClientCore {
-    /// What the client has done so far, and what it holds now.
+    /// Returns a snapshot of the client's counters and gauges.
     pub fn metrics(&self) -> ClientMetrics {
         let buffered: usize = self.producers.values().map(super::Producer::buffered_bytes).sum();
         let available = self.producers.values().map(|producer| producer.available_bytes() as u64);

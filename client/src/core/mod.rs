@@ -1,12 +1,12 @@
-//! The client without sockets: events go in (`handle_*`), commands are given, effects and outcomes come out (`poll_*`).
+//! The client's logic without IO: it takes events (`handle_*`) and commands, and returns effects and outcomes (`poll_*`).
 //!
-//! Must never import: sockets, clocks, randomness, threads, an executor. Time is an argument, counted from any moment
-//! that does not change; jitter comes from a seed. The same code runs under tokio and in the simulator.
+//! Must never import: sockets, clocks, randomness, threads, an executor. Time is passed as an argument, measured from any fixed origin;
+//! jitter comes from a seed. The same code runs under tokio and in the simulator.
 //!
-//! A carrier of effects does, in a loop:
-//! 1. [`ClientCore::poll_effect`] until `None`: connect, send, close;
+//! A driver runs this loop:
+//! 1. call [`ClientCore::poll_effect`] until it returns `None`, and connect, send or close as instructed;
 //! 2. take outcomes: [`ClientCore::poll_event`], [`ClientCore::poll_delivery`], [`ClientCore::poll_fetched`];
-//! 3. wait for something to hand to a `handle_*` method, a command, or [`ClientCore::deadline`].
+//! 3. wait for an event to pass to a `handle_*` method, a command, or [`ClientCore::deadline`].
 
 mod addresses;
 mod appending;
@@ -80,74 +80,73 @@ use self::sending::MetadataRefresh;
 use crate::error::ClientError;
 use crate::security::TlsProblem;
 
-/// Names a connection between [`Effect::Connect`] and its end; never used again.
+/// Identifies a connection from [`Effect::Connect`] until it closes. IDs are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConnectionId(pub u64);
 
-/// Names a producer of this client.
+/// Identifies a producer of this client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ProducerKey(pub u64);
 
-/// Names a consumer of this client.
+/// Identifies a consumer of this client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConsumerKey(pub u64);
 
-/// Names a question of this client.
+/// Identifies a request of this client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestId(pub u64);
 
-/// What the carrier has to do. It reports back with the `handle_*` methods.
+/// An action for the driver, which reports the result through the `handle_*` methods.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Establish a connection; then [`ClientCore::handle_connected`] or [`ClientCore::handle_connect_failed`].
     Connect {
-        /// Its name from now on.
+        /// The ID of the new connection.
         connection: ConnectionId,
-        /// Where to.
+        /// The address to connect to.
         endpoint: Endpoint,
     },
-    /// Send all of it in order; then [`ClientCore::handle_sent`], before which nothing more is given for this
-    /// connection.
+    /// Send all segments in order, then call [`ClientCore::handle_sent`]. No further send is issued for the connection before that.
     Send {
-        /// On which connection.
+        /// The connection to send on.
         connection: ConnectionId,
         /// The bytes.
         segments: Vec<Bytes>,
     },
-    /// Close it, or stop establishing it. Nothing is reported back, and what still arrives on it is ignored.
+    /// Close a connection or stop establishing it. Nothing is reported back, and data that still arrives on it is ignored.
     Close {
-        /// Which one.
+        /// The connection to close.
         connection: ConnectionId,
     },
 }
 
-/// What happened that someone may wait for.
+/// An event that a caller may be waiting for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A broker greeted this client for the first time.
+    /// The client completed its first handshake with a broker.
     Ready,
-    /// No bootstrap address could be reached, and none ever was. The client goes on trying.
+    /// No bootstrap address is reachable, and the client has never connected. It keeps trying.
     ConnectFailed(ClientError),
-    /// A question has its outcome.
+    /// A request has completed.
     Answered {
-        /// Which one.
+        /// The request's ID.
         request: RequestId,
-        /// The answer, or why there is none.
+        /// The response or the error.
         outcome: Result<Answer, ClientError>,
     },
 }
 
-/// How a client connects and waits.
+/// The client's connection and timeout settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientConfig {
-    /// Names the program in the broker's log. Default: `ringmain-client/` and the version.
+    /// The program's name in the broker's log. Default: `ringmain-client/` and the version.
     pub client_name: String,
-    /// How long establishing a connection, greeting included, may take. Default: 5 s.
+    /// How long establishing a connection may take, including the handshake. Default: 5 s.
     pub connect_timeout: Duration,
-    /// How long an answer may take before the connection counts as dead, and a question as failed. Default: 30 s.
+    /// How long a response may take before the connection is considered dead and the request fails. Default: 30 s.
     pub request_timeout: Duration,
-    /// A connection that nothing went over for so long is closed, and made again when it is needed; one is always kept. To
-    /// be shorter than what firewalls and balancers on the way allow, often 10 minutes. Default: 9 minutes.
+    /// A connection that is idle for this long is closed, and reopened when needed; one is always kept open. Should be shorter than the
+    /// idle timeout of firewalls and load balancers on the path, often 10 minutes. Default: 9 minutes.
     pub idle_timeout: Duration,
 }
 
@@ -162,7 +161,7 @@ impl Default for ClientConfig {
     }
 }
 
-/// What a request on a connection is for.
+/// The purpose of an in-flight request, used to route its response.
 #[derive(Debug)]
 pub(crate) enum Purpose {
     Metadata {
@@ -189,7 +188,7 @@ pub(crate) enum Purpose {
     },
 }
 
-/// One client: its connections, metadata, producers, consumers and questions. View: one process.
+/// One client: its connections, metadata, producers, consumers and requests. View: one process.
 #[derive(Debug)]
 pub struct ClientCore {
     config: ClientConfig,
@@ -205,7 +204,7 @@ pub struct ClientCore {
     metadata: MetadataRefresh,
     pulses: BTreeMap<Way, Pulse>,
     leaders: Leaders,
-    /// A shard was not where the map says: the map is asked for again with a new greeting.
+    /// Whether the shard map was found to be stale, so that it must be fetched with a new handshake.
     map_outdated: bool,
     ever_ready: bool,
     key_next: u64,
@@ -220,39 +219,39 @@ pub struct ClientCore {
 
 // Getters.
 impl ClientCore {
-    /// Memory taken by a producer's records that have no outcome yet.
+    /// Returns the memory used by a producer's records that have no outcome yet.
     pub fn buffered_bytes(&self, producer: ProducerKey) -> usize {
         self.producers.get(&producer).map_or(0, Producer::buffered_bytes)
     }
 
-    /// A mark behind every record that was appended so far, for [`ClientCore::is_flushed`].
+    /// Returns a position after all records appended so far, for [`ClientCore::is_flushed`].
     pub fn flush_mark(&self, producer: ProducerKey) -> u64 {
         self.producers.get(&producer).map_or(0, Producer::serial_next)
     }
 
-    /// Whether every record before that mark has its outcome.
+    /// Returns whether every record before `mark` has an outcome.
     pub fn is_flushed(&self, producer: ProducerKey, mark: u64) -> bool {
         let oldest = self.producers.get(&producer).and_then(Producer::oldest_serial);
         oldest.is_none_or(|oldest| oldest >= mark)
     }
 
-    /// The partition of that name, if the client knows of it.
+    /// Returns the ID of a topic's partition, if the client knows it.
     pub fn partition(&self, topic: &str, partition: PartitionIndex) -> Option<PartitionId> {
         self.cluster.topic(topic)?.partition(partition).ok()
     }
 
-    /// Whether a topic that is known is being asked for again.
+    /// Returns whether the metadata of a known topic is being refreshed.
     pub fn is_refreshing(&self, topic: &str) -> bool {
         self.cluster.is_stale(topic)
     }
 
-    /// Where a consumer stands in a partition that it reads.
+    /// Returns a consumer's position in an assigned partition.
     pub fn position(&self, consumer: ConsumerKey, partition: PartitionId) -> Option<Position> {
         self.consumers.get(&consumer)?.position(partition)
     }
 
-    /// When [`ClientCore::poll_effect`] has to be called at the latest, though nothing else happens; to be asked for
-    /// after it has returned `None` for this `now`.
+    /// Returns the time by which [`ClientCore::poll_effect`] must be called even if nothing else happens. Call this after `poll_effect` has
+    /// returned `None` for the same `now`.
     pub fn deadline(&self, now: Duration) -> Option<Duration> {
         let metadata = [self.metadata.retry_at, self.metadata.refresh_at].into_iter();
         let metadata = metadata.chain(self.following.deadline()).filter(|&at| at > now).min();
@@ -276,33 +275,33 @@ impl ClientCore {
     }
 }
 
-// Something happened.
+// Events.
 impl ClientCore {
-    /// A connection was established.
+    /// Handles an established connection.
     pub fn handle_connected(&mut self, now: Duration, connection: ConnectionId) {
         let greeted = self.greet(now);
         self.links.handle_connected(connection, greeted);
         self.metrics.connections_established += 1;
     }
 
-    /// A connection could not be established.
+    /// Handles a failed connection attempt.
     pub fn handle_connect_failed(&mut self, now: Duration, connection: ConnectionId, reason: String) {
         if let Some(lane) = self.links.lane(connection) {
             self.fail_link(now, lane, None, reason);
         }
     }
 
-    /// A connection that was to be encrypted could not be, or ended over that.
+    /// Handles a TLS error that prevented or ended a connection.
     pub fn handle_tls_failed(&mut self, now: Duration, connection: ConnectionId, problem: TlsProblem) {
         let Some(lane) = self.links.lane(connection) else { return };
         let reason = problem.to_string();
-        // One that has served was lost like any other.
+        // A connection that was already in use is treated like any other lost connection.
         let endpoint = self.links.dialled(lane).filter(|_| !self.links.is_ready(lane)).cloned();
         let error = endpoint.map(|endpoint| ClientError::Tls { endpoint, problem });
         self.fail_link(now, lane, error, reason);
     }
 
-    /// Bytes arrived. Returns whether they completed something: otherwise nothing has become possible that was not.
+    /// Handles received bytes. Returns whether they completed a frame; if not, there is nothing new to poll.
     pub fn handle_received(&mut self, now: Duration, connection: ConnectionId, bytes: &[u8]) -> bool {
         let Some(lane) = self.links.lane(connection) else { return false };
         let Some(wire) = self.links.wire(lane) else { return false };
@@ -310,7 +309,7 @@ impl ClientCore {
         self.breaker.handle_time(now);
         self.pulses.entry(lane.way()).or_default().handle_heard(now);
         let mut completed = false;
-        // Taking what arrived may take the link down.
+        // Handling a frame may close the link.
         while let Some(wire) = self.links.wire(lane) {
             let handled = match wire.poll_arrival() {
                 Ok(None) => return completed,
@@ -333,7 +332,7 @@ impl ClientCore {
         true
     }
 
-    /// The bytes of the last [`Effect::Send`] were given to the socket: it may have more.
+    /// Reports that the bytes of the last [`Effect::Send`] were written to the socket, so that more can be sent.
     pub fn handle_sent(&mut self, connection: ConnectionId) {
         for purpose in self.links.handle_sent(connection) {
             if let Purpose::Produce { producer, batches, .. } = purpose
@@ -344,7 +343,7 @@ impl ClientCore {
         }
     }
 
-    /// A connection broke or was closed by the other side.
+    /// Handles a connection that broke or was closed by the remote side.
     pub fn handle_closed(&mut self, now: Duration, connection: ConnectionId, reason: String) {
         if let Some(lane) = self.links.lane(connection) {
             self.fail_link(now, lane, None, reason);
@@ -354,10 +353,10 @@ impl ClientCore {
 
 // Commands.
 impl ClientCore {
-    /// A client that begins with those addresses, in turn. `seed` spreads its retries and must differ between clients.
+    /// Creates a client that tries the `bootstrap` addresses in turn. `seed` randomizes its retries and must differ between clients.
     ///
     /// # Panics
-    /// When `bootstrap` is empty.
+    /// Panics if `bootstrap` is empty.
     pub fn new(config: ClientConfig, bootstrap: Vec<Endpoint>, seed: u64) -> Self {
         let mut links = Links::default();
         links.want(Duration::ZERO, Lane::Control);
@@ -388,12 +387,12 @@ impl ClientCore {
         }
     }
 
-    /// Asks a question; its outcome comes as [`Event::Answered`], at the latest after `timeout`.
+    /// Submits a request. Its outcome is reported as [`Event::Answered`] within `timeout`.
     pub fn ask(&mut self, now: Duration, request: Request, timeout: Duration) -> RequestId {
         self.requests.ask(request, now.saturating_add(timeout))
     }
 
-    /// Nobody waits for that answer any more. What was asked may still be carried out.
+    /// Stops waiting for a request's response. The request may still be executed.
     pub fn forget(&mut self, request: RequestId) {
         self.requests.forget(request);
         self.ends.forget(request);
@@ -401,14 +400,14 @@ impl ClientCore {
         self.groups.forget(request);
     }
 
-    /// Asks a question that [`Request`] does not have.
+    /// Submits a request that [`Request`] has no variant for.
     pub(crate) fn inquire(&mut self, now: Duration, inquiry: Inquiry, timeout: Duration) -> RequestId {
         let id = self.requests.next_id();
         self.inquiries.ask(id, inquiry, now.saturating_add(timeout));
         id
     }
 
-    /// Asks a shard where some of its partitions begin and end, [`ENDS_PARTITIONS_MAX`] at most.
+    /// Requests from a shard the start and end offsets of up to [`ENDS_PARTITIONS_MAX`] of its partitions.
     pub(crate) fn ask_ends(
         &mut self,
         now: Duration,
@@ -421,62 +420,61 @@ impl ClientCore {
         id
     }
 
-    /// The topic of that name; `None` while it is being asked for.
+    /// Returns the topic with that name, or `None` while its metadata is being fetched.
     ///
     /// # Errors
-    /// When there is none. The next call asks again.
+    /// Returns an error if the topic does not exist. The next call fetches its metadata again.
     pub fn topic(&mut self, name: &str) -> Result<Option<Arc<Topic>>, ClientError> {
         self.cluster.want(name)
     }
 
-    /// Asks for a topic again, though it is known: others may have added partitions.
+    /// Refreshes the metadata of a known topic, since other clients may have added partitions.
     pub fn refresh_topic(&mut self, name: &str) {
         self.cluster.handle_outdated(name);
     }
 
-    /// Whether, since the last call, [`ClientCore::topic`] or [`ClientCore::append`] left a topic to be asked for. For
-    /// carriers that call them elsewhere than in their loop, and must then wake it.
+    /// Returns whether [`ClientCore::topic`] or [`ClientCore::append`] has queued a metadata request since the last call. Drivers that call
+    /// these methods outside their loop must then wake the loop.
     pub fn take_newly_wanted(&mut self) -> bool {
         self.cluster.take_newly_wanted()
     }
 
-    /// Opens a producer, with an id of its own if it is idempotent.
+    /// Opens a producer. An idempotent producer gets its own producer ID.
     pub fn open_producer(&mut self, config: ProducerConfig) -> ProducerKey {
         let key = ProducerKey(self.next_key());
         self.producers.insert(key, Producer::new(config, self.jitter.next()));
         key
     }
 
-    /// Opens a producer that sends the records of an earlier one again: those that were stored are not stored twice. They
-    /// have to be the same in each partition, in the same order, and in the same batches: with a `linger` that never ends
-    /// and [`ClientCore::flush`] behind the last, `batch_bytes` alone decides on these. After the first failure it takes
-    /// no more.
+    /// Opens a producer that resends the records of an earlier one without duplicating those already stored. Each partition must get the
+    /// same records in the same order and the same batches: with an infinite `linger` and [`ClientCore::flush`] after the last record,
+    /// `batch_bytes` alone determines the batches. After the first failure the producer accepts no more records.
     pub fn resume_producer(&mut self, config: ProducerConfig, identity: ProducerIdentity) -> ProducerKey {
         let key = ProducerKey(self.next_key());
         self.producers.insert(key, Producer::resumed(config, self.jitter.next(), identity));
         key
     }
 
-    /// Who a producer is to the broker; `None` before the broker has said so, and where it need not know.
+    /// Returns the producer's ID and epoch, or `None` if the broker has not assigned them yet or the producer needs none.
     pub fn producer_identity(&self, producer: ProducerKey) -> Option<ProducerIdentity> {
         self.producers.get(&producer)?.identity()
     }
 
-    /// Lets everything that a producer holds go without lingering.
+    /// Sends all of a producer's buffered records without lingering.
     pub fn flush(&mut self, producer: ProducerKey) {
         if let Some(producer) = self.producers.get_mut(&producer) {
             producer.flush();
         }
     }
 
-    /// A producer takes no more records; those that it has still go their way.
+    /// Stops a producer from accepting records. Buffered records are still delivered.
     pub fn end_producer(&mut self, producer: ProducerKey) {
         if let Some(producer) = self.producers.get_mut(&producer) {
             producer.end();
         }
     }
 
-    /// Ends a producer; whatever has no outcome yet is returned as failed.
+    /// Closes a producer. Records without an outcome are returned as failed.
     pub fn close_producer(&mut self, producer: ProducerKey) -> Vec<Delivery> {
         if let Some(producer) = self.producers.get_mut(&producer) {
             producer.fail_all(&ClientError::Closed);
@@ -487,29 +485,29 @@ impl ClientCore {
         failed
     }
 
-    /// Whether some producer, since the last call, has made room for who was told that it is [full](AppendError::Full).
+    /// Returns whether, since the last call, any producer that reported being [full](AppendError::Full) has freed buffer space.
     pub fn take_producer_room(&mut self) -> bool {
-        // Each is asked: what one has to say is said once.
+        // Do not short-circuit: every producer's flag must be cleared.
         self.producers.values_mut().fold(false, |any, producer| producer.take_room() | any)
     }
 
-    /// Whether what was taken of a consumer since the last call made room for a fetch that waits for it: then
-    /// [`ClientCore::poll_effect`] has something to do.
+    /// Returns whether records taken from a consumer since the last call freed space for a waiting fetch. If so,
+    /// [`ClientCore::poll_effect`] has work to do.
     pub fn take_room(&mut self, consumer: ConsumerKey) -> bool {
         self.consumers.get_mut(&consumer).is_some_and(Consumer::take_room)
     }
 
-    /// Opens a consumer that reads nothing yet.
+    /// Opens a consumer with no assigned partitions.
     pub fn open_consumer(&mut self, config: ConsumerConfig) -> ConsumerKey {
         let key = ConsumerKey(self.next_key());
         self.consumers.insert(key, Consumer::new(config, self.jitter.next()));
         key
     }
 
-    /// Reads a partition from `offset` on; one that is read already goes on there (seek).
+    /// Starts reading a partition at `offset`, or seeks there if it is already assigned.
     ///
     /// # Errors
-    /// When the topic has no such partition, or is gone.
+    /// Returns an error if the topic has no such partition or has been deleted.
     pub fn assign(
         &mut self,
         consumer: ConsumerKey,
@@ -519,7 +517,7 @@ impl ClientCore {
     ) -> Result<(), ClientError> {
         let partition = topic.partition(partition)?;
         if self.cluster.topic_by_id(topic.id).is_none() {
-            // That it is gone was told before, and would not be told to this one.
+            // The deletion was reported earlier and would not be reported again to this consumer.
             let code = ErrorCode::UnknownTopicOrPartition;
             return Err(ClientError::Refused { code, message: String::new() }.naming_topic(&topic.name));
         }
@@ -528,28 +526,28 @@ impl ClientCore {
         Ok(())
     }
 
-    /// Reads a partition no further.
+    /// Stops reading a partition.
     pub fn unassign(&mut self, consumer: ConsumerKey, partition: PartitionId) {
         if let Some(consumer) = self.consumers.get_mut(&consumer) {
             consumer.unassign(partition);
         }
     }
 
-    /// Reads no partition any more, not those either whose topics are gone or that nobody counts yet.
+    /// Stops reading all partitions, including those of deleted topics and those not yet in the metadata.
     pub(crate) fn unassign_all(&mut self, consumer: ConsumerKey) {
         if let Some(consumer) = self.consumers.get_mut(&consumer) {
             consumer.unassign_all();
         }
     }
 
-    /// Stops or resumes giving out a partition's records; it keeps its place.
+    /// Pauses or resumes the delivery of a partition's records. The position is kept.
     pub fn set_paused(&mut self, consumer: ConsumerKey, partition: PartitionId, paused: bool) {
         if let Some(consumer) = self.consumers.get_mut(&consumer) {
             consumer.set_paused(partition, paused);
         }
     }
 
-    /// Ends a consumer and its connections.
+    /// Closes a consumer and its connections.
     pub fn close_consumer(&mut self, consumer: ConsumerKey) {
         self.consumers.remove(&consumer);
         self.following.handle_closed(consumer);
@@ -560,7 +558,7 @@ impl ClientCore {
     }
 }
 
-// Within.
+// Internal helpers.
 impl ClientCore {
     fn remove_link(&mut self, lane: Lane) {
         let connection = self.links.remove(lane);

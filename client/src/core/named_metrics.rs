@@ -1,12 +1,12 @@
-//! Metrics by the names that Kafka's clients have for them: rates and averages between two readings.
+//! Metrics under the names that Kafka's clients use: rates and averages between two snapshots.
 
 use core::time::Duration;
 
 use super::ClientMetrics;
 
 impl ClientMetrics {
-    /// Names and values for the time since `earlier`, which was read `elapsed` before. Rates are a second, latencies in milliseconds;
-    /// an average of nothing is 0.
+    /// Returns names and values for the period since the snapshot `earlier`, taken `elapsed` ago. Rates are per second and latencies are in
+    /// milliseconds; an average of no samples is 0.
     ///
     /// ```
     /// # use ringmain_client::ClientMetrics;

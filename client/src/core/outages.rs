@@ -1,4 +1,4 @@
-//! Connections that were lost, for people: that an address is gone, and that it is back, not each attempt in between.
+//! Tracks lost connections for logging: reports when an address goes down and when it is back, but not each attempt in between.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -8,50 +8,51 @@ use ringmain_wire::ids::NodeId;
 use super::Endpoint;
 use crate::error::ClientError;
 
-/// Who has just ended is not said to be out of reach: others lead soon what it has led, and nobody dials it any more.
+/// Delay before a node is reported unreachable. If it has just stopped, others soon lead its partitions and it is no longer dialled.
 const TOLD_AFTER: Duration = Duration::from_secs(3);
-/// So long after a refusal it may be why something has timed out. A client that still lacks the connection is refused again meanwhile.
+/// How long a rejected connection is cited as a possible cause of timeouts. A client that still needs the connection is rejected again
+/// within this time.
 const BLAMED_FOR: Duration = Duration::from_secs(60);
 
-/// Something that whoever reads the program's log should know.
+/// A connectivity event to log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Outage {
-    /// A connection that had served is no more. What was asked on it is asked again where that is safe.
+    /// A working connection was lost. Its requests are retried where that is safe.
     Began {
-        /// Where it led.
+        /// The remote endpoint.
         endpoint: Endpoint,
-        /// What the operating system or the other side said.
+        /// The error reported by the operating system or the remote side.
         reason: String,
     },
-    /// There is one again.
+    /// A connection to the endpoint was reestablished.
     Ended {
-        /// Where it leads.
+        /// The remote endpoint.
         endpoint: Endpoint,
     },
-    /// A node that leads partitions cannot be reached: what is for it goes through another one.
+    /// A node that leads partitions is unreachable, so its requests go through another node.
     Roundabout {
         /// The node.
         node: NodeId,
-        /// Where it is said to listen.
+        /// Its advertised address.
         endpoint: Endpoint,
-        /// What the operating system or the other side said.
+        /// The error reported by the operating system or the remote side.
         reason: String,
     },
 }
 
-/// Those of one client.
+/// The outages of one client.
 #[derive(Debug, Default)]
 pub(super) struct Outages {
     gone: BTreeSet<Endpoint>,
-    /// Nodes that cannot be reached, since when, and whether that was told.
+    /// Unreachable nodes, each with the start of the outage and whether it was reported.
     unreached: BTreeMap<NodeId, (Duration, bool)>,
     untold: VecDeque<Outage>,
-    /// When and why a broker last had no room for a connection, unless one was made since.
+    /// When and why a broker at capacity last rejected a connection, unless one has succeeded since.
     no_room: Option<(Duration, String)>,
 }
 
 impl Outages {
-    /// A connection ended that had served.
+    /// Handles the loss of a working connection.
     pub(super) fn handle_lost(&mut self, endpoint: &Endpoint, reason: &str) {
         if self.gone.insert(endpoint.clone()) {
             let (endpoint, reason) = (endpoint.clone(), reason.to_owned());
@@ -59,13 +60,13 @@ impl Outages {
         }
     }
 
-    /// A broker has no room for another connection.
+    /// Handles a connection rejected by a broker at capacity.
     pub(super) fn handle_no_room(&mut self, now: Duration, endpoint: &Endpoint, reason: &str) {
         self.handle_lost(endpoint, reason);
         self.no_room = Some((now, reason.to_owned()));
     }
 
-    /// What has timed out soon after says so.
+    /// Adds a recently rejected connection to the message of a timeout error.
     pub(super) fn explain(&self, now: Duration, error: &mut ClientError) {
         if let (ClientError::TimedOut { waited_for }, Some((refused_at, reason))) = (error, &self.no_room)
             && now.saturating_sub(*refused_at) <= BLAMED_FOR
@@ -74,7 +75,7 @@ impl Outages {
         }
     }
 
-    /// A connection serves. The first one to a broker brings a new map of its other addresses: old ones may never come back.
+    /// Handles a completed handshake. The first connection to a broker brings a new shard map, whose old addresses may never return.
     pub(super) fn handle_ready(&mut self, endpoint: &Endpoint, has_new_map: bool) {
         self.no_room = None;
         if self.gone.remove(endpoint) {
@@ -85,7 +86,7 @@ impl Outages {
         }
     }
 
-    /// A node could not be reached where it is said to listen.
+    /// Handles a failure to reach a node at its advertised address.
     pub(super) fn handle_unreached(
         &mut self,
         now: Duration,
@@ -100,7 +101,7 @@ impl Outages {
         }
     }
 
-    /// It can.
+    /// Records that a node is reachable.
     pub(super) fn handle_reached(&mut self, node: NodeId) {
         self.unreached.remove(&node);
     }

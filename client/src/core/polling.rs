@@ -1,4 +1,4 @@
-//! What the core has for its carrier: effects first, then answers and records.
+//! The methods with which the driver polls the core: effects first, then responses and records.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use super::{
 use crate::error::ClientError;
 
 impl ClientCore {
-    /// The next thing that the carrier has to do; `None` when it has to wait.
+    /// Returns the next effect for the driver to perform, or `None` if it has to wait.
     pub fn poll_effect(&mut self, now: Duration) -> Option<Effect> {
         if self.effects.is_empty() {
             self.advance(now);
@@ -21,28 +21,28 @@ impl ClientCore {
         self.effects.pop_front()
     }
 
-    /// What happened that someone may wait for.
+    /// Returns the next event that a caller may be waiting for.
     pub fn poll_event(&mut self) -> Option<Event> {
         let answered = |(request, outcome)| Event::Answered { request, outcome };
         self.events.pop_front().or_else(|| self.requests.poll_answer().map(answered))
     }
 
-    /// The next answer to [`ClientCore::ask_ends`].
+    /// Returns the next response to [`ClientCore::ask_ends`].
     pub(crate) fn poll_ends(&mut self) -> Option<(RequestId, Result<Ends, ClientError>)> {
         self.ends.poll_answer()
     }
 
-    /// The next answer to [`ClientCore::inquire`], as it came.
+    /// Returns the next raw response to [`ClientCore::inquire`].
     pub(crate) fn poll_inquiry(&mut self) -> Option<(RequestId, Result<Bytes, ClientError>)> {
         self.inquiries.poll_answer()
     }
 
-    /// The next connection that was lost, or is there again.
+    /// Returns the next report of a lost or restored connection.
     pub(crate) fn poll_outage(&mut self) -> Option<Outage> {
         self.outages.poll()
     }
 
-    /// The next outcome of a producer's records.
+    /// Returns the next outcome of a producer's records.
     pub fn poll_delivery(&mut self, producer: ProducerKey) -> Option<Delivery> {
         let mut delivery = self.producers.get_mut(&producer)?.poll_delivery()?;
         if let Err(error) = &mut delivery.outcome {
@@ -53,19 +53,19 @@ impl ClientCore {
         Some(delivery)
     }
 
-    /// Partitions of a consumer that are there no more, which nobody was told yet.
+    /// Returns a consumer's partitions that no longer exist and have not been reported yet.
     pub(crate) fn lost(&self, consumer: ConsumerKey) -> impl Iterator<Item = (Arc<str>, PartitionIndex)> {
         self.consumers.get(&consumer).into_iter().flat_map(Consumer::lost)
     }
 
-    /// The next records of a consumer.
+    /// Returns the next records of a consumer.
     pub fn poll_fetched(&mut self, consumer: ConsumerKey) -> Option<Fetched> {
         let fetched = self.consumers.get_mut(&consumer)?.poll_fetched()?;
         self.metrics.fetched(&fetched);
         Some(fetched)
     }
 
-    /// The next record of a consumer, or why a partition is read no further.
+    /// Returns the next record of a consumer, or the error that stopped the reading of a partition.
     pub fn poll_record(&mut self, consumer: ConsumerKey) -> Option<Result<Record, ClientError>> {
         let record = self.consumers.get_mut(&consumer)?.poll_record()?;
         self.metrics.records_consumed += u64::from(record.is_ok());

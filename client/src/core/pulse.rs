@@ -1,9 +1,9 @@
-//! Whether the nodes that the client is connected to still do anything: a process that hangs keeps its connections.
+//! Detects unresponsive nodes, since a hung process keeps its connections open.
 //!
-//! An answer may be late for good reasons: a log that waits for a majority, a fetch that waits for records. So when nothing was
-//! heard for a while although something was asked, the node is asked the smallest question there is, on a connection of its own.
-//! Only who leaves that unanswered, too, is left: the node that is asked everything for the next address, and one that is only asked
-//! what it leads for that node. Where there is no other, there is nothing to be gained.
+//! A response may be late for good reasons: a log waits for a majority, or a fetch waits for records. So when a node with pending requests
+//! has been silent for a while, it is probed with a minimal request on a separate connection. The client leaves the node only if the probe
+//! also gets no response: it replaces the home node with the next address, and a directly connected leader with the home node. If there is
+//! no alternative, it stays.
 
 use core::ops::Bound;
 use core::time::Duration;
@@ -19,61 +19,61 @@ use super::links::Lane;
 use super::routes::Way;
 use super::{ClientCore, Effect, Purpose};
 
-/// An answer that is so late is worth a question.
+/// A node is probed once a response is this late.
 const LATE_AFTER: Duration = Duration::from_millis(150);
-/// Who has been silent for so long since hangs, or is so busy that another node is the better one.
+/// A node that is silent for this long is hung, or so busy that another node is a better choice.
 const GONE_AFTER: Duration = Duration::from_millis(500);
-/// What has come meanwhile is looked at first: it may be this process that stood still.
+/// Time to process pending input before leaving a node, because this process may be the one that stalled.
 const GRACE: Duration = Duration::from_millis(30);
-/// Who may let an answer wait for minutes is to be heard of that often all the same.
+/// A node that may legitimately delay a response for minutes must still show activity at this interval.
 const HEARD_EVERY: Duration = Duration::from_millis(500);
-/// How often that may double, when one address after the other is silent: then it is the way there that is slow.
+/// How often `GONE_AFTER` may double when successive addresses are silent, which suggests a slow network path.
 const DOUBLINGS_MAX: u32 = 4;
 
-/// Partitions have new leaders within a second: a node that finds none for so long may be cut off from the others. Doubles, too.
+/// Partitions get new leaders within a second, so a node that finds none for this long may be isolated. This also doubles.
 const LEADERLESS_FOR: Duration = Duration::from_secs(3);
-/// Who found none asks again within that time: an older node looks for a controller for ten seconds before it gives up.
+/// A request that found no leader recurs within this time: an older node searches for a controller for ten seconds before failing.
 const ASKED_AGAIN_WITHIN: Duration = Duration::from_secs(15);
-/// Nodes that were left longer ago have nothing to do with one that finds none now.
+/// Nodes left longer ago than this no longer count towards the doubling.
 const LEFT_WITHIN: Duration = Duration::from_secs(300);
 
-/// What was heard of a node.
+/// The liveness state of a node.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Pulse {
     heard: Duration,
-    /// It has been silent for too long, and is left at this time unless it is heard before.
+    /// When to leave the node, which has been silent for too long, unless it responds first.
     leave_at: Option<Duration>,
-    /// Nodes left since one was heard.
+    /// The number of nodes left since one last responded.
     left: u32,
 }
 
-/// What a node needs leaders for. That it can do one of these says nothing of the others, but who takes batches is worth keeping.
+/// What a node needs leaders for. Success in one says nothing about the others, but a node that accepts batches is worth keeping.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Need {
-    /// To take batches.
+    /// Accepting batches.
     Batches,
-    /// To answer questions.
+    /// Serving control requests.
     Questions,
-    /// To name producers.
+    /// Allocating producer IDs.
     Producers,
-    /// To know all topics.
+    /// Knowing all topics.
     Topics,
-    /// To say who they are, for those who read.
+    /// Reporting leaders to readers.
     Names,
 }
 
-/// Whether the node finds those who lead partitions.
+/// Tracks whether the home node can find partition leaders.
 #[derive(Debug, Default)]
 pub(super) struct Leaders {
-    /// Since when each request that needs one has met none, and the last of these.
+    /// For each need, the times of the first and the last request that found no leader.
     missing: BTreeMap<Need, (Duration, Duration)>,
-    /// Nodes left in a row, and when the last one was.
+    /// The number of nodes left in a row, and when the last one was left.
     left: u32,
     left_at: Duration,
 }
 
 impl Leaders {
-    /// A produce request was answered.
+    /// Handles a produce response.
     pub(super) fn handle_produced(&mut self, now: Duration, is_missing: bool) {
         if is_missing {
             self.handle_missing(now, Need::Batches);
@@ -82,7 +82,7 @@ impl Leaders {
         }
     }
 
-    /// The node found no leader for something. Whether that is new.
+    /// Records that the node found no leader for `need`. Returns whether this is new.
     pub(super) fn handle_missing(&mut self, now: Duration, need: Need) -> bool {
         self.missing.retain(|_, (_, last)| now < *last + ASKED_AGAIN_WITHIN);
         if now >= self.left_at + LEFT_WITHIN {
@@ -93,12 +93,12 @@ impl Leaders {
         before.is_none()
     }
 
-    /// It found one.
+    /// Records that the node found a leader for `need`.
     pub(super) fn handle_found(&mut self, need: Need) {
         self.missing.remove(&need);
     }
 
-    /// Whether it has found none for so long that others are the better ones.
+    /// Returns whether the node has found no leader for so long that another node is a better choice.
     fn are_elsewhere(&self, now: Duration) -> bool {
         let patience = LEADERLESS_FOR * (1 << self.left.min(DOUBLINGS_MAX));
         let is_over = |&(since, last): &(Duration, Duration)| {
@@ -108,10 +108,10 @@ impl Leaders {
     }
 }
 
-/// Whether a node may be cut off from the others, by the leaders that it names: some partition has none, and no other node leads any.
+/// Returns whether the leaders that a node reports suggest that it is isolated: some partition has no leader, and no other node leads any.
 pub(super) fn names_no_leaders(home: NodeId, told: &[TopicLeaders]) -> bool {
     let mut leaders = told.iter().flat_map(|topic| &topic.partitions);
-    // The epoch of a partition with a single copy elsewhere is not known: that it leads goes without saying.
+    // A partition whose only replica is on another node has no known epoch: its leader is assumed, not observed.
     let is_heard = |leader: &PartitionLeader| {
         leader.node != NO_NODE && leader.node != home && leader.epoch >= LeaderEpoch(0)
     };
@@ -119,7 +119,7 @@ pub(super) fn names_no_leaders(home: NodeId, told: &[TopicLeaders]) -> bool {
 }
 
 impl Pulse {
-    /// Something has come from the node.
+    /// Records that data arrived from the node.
     pub(super) fn handle_heard(&mut self, now: Duration) {
         *self = Self { heard: now, leave_at: None, left: 0 };
     }
@@ -130,13 +130,13 @@ impl Pulse {
 }
 
 impl ClientCore {
-    /// The node behind `way` in an order of all that were ever heard: no other one owes anything. Every wake-up comes by here.
+    /// Returns the node after `way` among those that ever responded; no other node can have anything outstanding. Runs on every wake-up.
     fn way_behind(&self, way: Way) -> Option<Way> {
         let behind = (Bound::Excluded(way), Bound::Unbounded);
         self.pulses.range(behind).next().map(|(&way, _)| way)
     }
 
-    /// Since when a node owes a word; none where it does not, or where there is no other.
+    /// Returns since when a node has been silent with work outstanding. Returns `None` if it has none, or if there is no alternative node.
     fn silent_since(&self, way: Way) -> Option<Duration> {
         let has_alternative = match way {
             Way::Home => self.cluster.addresses.has_alternative(),
@@ -152,7 +152,7 @@ impl ClientCore {
         owed.map(|since| since.max(heard)).into_iter().chain(parked).min()
     }
 
-    /// When [`feel_pulses`](Self::feel_pulses) has something to do.
+    /// Returns when [`feel_pulses`](Self::feel_pulses) next has work to do.
     pub(super) fn pulse_deadline(&self, now: Duration) -> Option<Duration> {
         let ways = core::iter::successors(Some(Way::Home), |&way| self.way_behind(way));
         let deadlines = ways.filter_map(|way| {
@@ -164,7 +164,7 @@ impl ClientCore {
         deadlines.min()
     }
 
-    /// Asks nodes that are late whether they are there, and leaves those that are not.
+    /// Probes nodes whose responses are late, and leaves those that do not respond.
     pub(super) fn feel_pulses(&mut self, now: Duration) {
         let mut next = Some(Way::Home);
         while let Some(way) = next {
@@ -196,12 +196,12 @@ impl ClientCore {
         let leave_at = pulse.leave_at;
         match leave_at {
             None => pulse.leave_at = Some(now + GRACE),
-            Some(at) if now >= at => self.leave(now, way, "the node does not answer"),
+            Some(at) if now >= at => self.leave(now, way, "the node does not respond"),
             Some(_) => {}
         }
     }
 
-    /// Leaves a node that has found no leaders for long; others may.
+    /// Leaves the home node if it has found no leaders for a long time, since another node may find them.
     pub(super) fn look_for_leaders(&mut self, now: Duration) {
         if self.leaders.are_elsewhere(now) && self.cluster.addresses.has_alternative() {
             let left = self.leaders.left + 1;
@@ -210,7 +210,7 @@ impl ClientCore {
         }
     }
 
-    /// Ends all connections with a node. If it is the one that is asked everything, the next address has its turn.
+    /// Closes all connections to a node. If it is the home node, moves on to the next address.
     fn leave(&mut self, now: Duration, way: Way, reason: &str) {
         let pulse = self.pulses.entry(way).or_default();
         *pulse = Pulse { heard: now, leave_at: None, left: pulse.left + 1 };
@@ -223,7 +223,7 @@ impl ClientCore {
             return;
         }
         if was_ready {
-            // Otherwise it counts as an address that failed already.
+            // Otherwise the address has already been counted as failed.
             self.cluster.addresses.handle_failed();
         }
         self.links.redial(now, Lane::Control);

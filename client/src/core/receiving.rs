@@ -1,4 +1,4 @@
-//! What greetings, answers and lost connections mean for everything that waits for them.
+//! Dispatches handshakes, responses and lost connections to the components that wait for them.
 
 use core::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::error::{ClientError, Fault};
 impl ClientCore {
     pub(super) fn handle_greeted(&mut self, lane: Lane, hello: &HelloResponse) -> Result<(), ClientError> {
         if let Way::Direct(node) = lane.way() {
-            // Its address may lead elsewhere from here, and it may have other shards since it was last heard of.
+            // The advertised address may reach a different node from here, and the node's shards may have changed.
             let is_right =
                 self.cluster.is_node(node, hello) && lane.shard().is_none_or(|shard| shard == hello.shard);
             if !is_right {
@@ -60,7 +60,7 @@ impl ClientCore {
         let connection::Answer { purpose, body, payload } = answer;
         match purpose {
             Purpose::Metadata { tells_leaders } => self.handle_metadata(now, tells_leaders, body),
-            // That there is one is all.
+            // Only the arrival of the response matters.
             Purpose::Pulse => Ok(()),
             Purpose::Request(id) => {
                 let refused = body.as_ref().err();
@@ -128,10 +128,10 @@ impl ClientCore {
                     Err(error) => producer.handle_refused(now, &batches, &error),
                 };
                 if is_leader {
-                    // There is another way, which is open at once.
+                    // The route through the home node is available immediately.
                     moved.iter().for_each(|&partition| producer.retry_at_once(partition));
                 }
-                // One that does not lead knows who does, perhaps.
+                // A node that is not the leader may still know the leader.
                 if lane.way() == Way::Home && (!is_leader || moved.is_empty()) {
                     self.leaders.handle_produced(now, !moved.is_empty());
                 }
@@ -182,7 +182,7 @@ impl ClientCore {
                 LeadersResponse { topics, ..LeadersResponse::default() }
             }
             Err(error) if tells_leaders && error.code() == ErrorCode::UnsupportedVersion => {
-                // It is asked for the rest at once.
+                // Plain metadata is requested immediately instead.
                 self.cluster.handle_no_leaders();
                 return Ok(());
             }
@@ -211,7 +211,7 @@ impl ClientCore {
             }
         }
         self.assign_added();
-        // A node that has not heard of all partitions yet would be asked without a pause.
+        // Back off, or a node that does not know all partitions yet would be queried in a tight loop.
         if !self.cluster.take_lacks_owner() && self.cluster.stale().is_empty() {
             self.metadata.attempts = 0;
         } else {
@@ -238,12 +238,12 @@ impl ClientCore {
         self.seek_leaders(now);
     }
 
-    /// Leaders have changed, or are about to.
+    /// Schedules an immediate leader refresh, because leaders have changed or are about to.
     fn seek_leaders(&mut self, now: Duration) {
         (self.metadata.leaders_at, self.metadata.leaders_asked) = (now, 0);
     }
 
-    /// A link goes down, because of `error` or else for `reason`; what was asked on it is lost.
+    /// Takes a link down because of `error`, or else `reason`. Its pending requests are lost.
     pub(super) fn fail_link(
         &mut self,
         now: Duration,
@@ -263,11 +263,11 @@ impl ClientCore {
             self.handle_lost(now, purpose);
         }
         if let Way::Direct(node) = lane.way() {
-            // What did not even greet as it should was never reached.
+            // A node that failed the handshake counts as never reached.
             let was_reached = was_ready && error.is_none();
             self.handle_direct_failed(now, node, &endpoint, was_reached, reason);
             if was_ready {
-                // Where there was no way, things went another one already, and ask for their leaders less and less often.
+                // If the link was never ready, requests already use another route and refresh their leaders with backoff.
                 self.cluster.handle_node_lost(node);
             }
             return;
@@ -275,7 +275,7 @@ impl ClientCore {
         if was_ready {
             self.outages.handle_lost(&endpoint, &reason);
             if matches!(lane, Lane::Requests(_)) {
-                // It may have been closed over a batch without acks, for a topic that has moved or is no more.
+                // The broker may have closed the connection because an acks=0 batch was for a moved or deleted topic.
                 for topic in self.producers.values().flat_map(Producer::unanswered_topics) {
                     self.cluster.handle_wrong_owner(topic);
                 }
@@ -288,12 +288,12 @@ impl ClientCore {
                 self.breaker.handle_no_connection(now, error);
             }
             if lane.shard().is_some() {
-                // The map is right, and to ask for it again would give up a connection that the client has.
+                // The shard map is correct, and fetching it again would give up a connection that the client has.
                 return;
             }
         }
         if matches!(lane, Lane::Pulse(_)) {
-            // What it says is that it says nothing.
+            // Nothing to do: a failed probe just leaves the node silent.
         } else if lane.shard().is_some() {
             self.map_outdated = true;
         } else if lane == Lane::Control && self.cluster.addresses.handle_failed() && !self.ever_ready {
@@ -304,7 +304,7 @@ impl ClientCore {
         }
     }
 
-    /// The way to a node that is asked for what it leads is lost, or there is none: it goes through another node.
+    /// Handles a lost or failed direct connection to a leader. Its requests go through another node instead.
     fn handle_direct_failed(
         &mut self,
         now: Duration,

@@ -1,4 +1,4 @@
-//! Requests about topics and offsets: one question, one answer, repeated where repeating is safe.
+//! Requests about topics and offsets, each with one response, retried where that is safe.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
@@ -20,39 +20,39 @@ use super::tries::Tries;
 use super::{ClientCore, Purpose, RequestId};
 use crate::error::{ClientError, Fault, words_of};
 
-/// A question to the cluster.
+/// A request to the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// Answered by [`Answer::Metadata`].
+    /// The response is [`Answer::Metadata`].
     Metadata(MetadataRequest),
-    /// Answered by [`Answer::Topic`].
+    /// The response is [`Answer::Topic`].
     CreateTopic(CreateTopicRequest),
-    /// Answered by [`Answer::Topics`].
+    /// The response is [`Answer::Topics`].
     ListTopics(ListTopicsRequest),
-    /// Answered by [`Answer::Stats`].
+    /// The response is [`Answer::Stats`].
     Stats(StatsRequest),
-    /// Answered by [`Answer::Stages`].
+    /// The response is [`Answer::Stages`].
     Stages(StatsRequest),
-    /// Answered by [`Answer::Topic`].
+    /// The response is [`Answer::Topic`].
     DescribeTopic(DescribeTopicRequest),
-    /// Answered by [`Answer::Topic`].
+    /// The response is [`Answer::Topic`].
     AlterTopic(AlterTopicRequest),
-    /// Answered by [`Answer::Topic`].
+    /// The response is [`Answer::Topic`].
     AddPartitions(AddPartitionsRequest),
-    /// Answered by [`Answer::Deleted`].
+    /// The response is [`Answer::Deleted`].
     DeleteTopic(DeleteTopicRequest),
-    /// Asks the owner of one partition; answered by [`Answer::Offset`].
+    /// Sent to the owner of one partition. The response is [`Answer::Offset`].
     ListOffsets {
         /// The topic.
         topic: String,
         /// The partition.
         partition: PartitionIndex,
-        /// The time, or one of the constants for the ends.
+        /// The timestamp to look up, or one of the constants for the start or end.
         timestamp: TimestampMs,
     },
 }
 
-/// The answer to a [`Request`].
+/// The response to a [`Request`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// Topics and the owners of their partitions.
@@ -61,18 +61,18 @@ pub enum Answer {
     Topic(TopicDescription),
     /// All topics.
     Topics(ListTopicsResponse),
-    /// What the node's shards hold and have done.
+    /// The memory use and counters of the node's shards.
     Stats(StatsResponse),
     /// How long produce requests spend in each of their stages.
     Stages(StagesResponse),
-    /// The topic is gone.
+    /// The topic was deleted.
     Deleted(DeleteTopicResponse),
-    /// The offset that was looked for.
+    /// The result of an offset lookup.
     Offset(ListedOffset),
 }
 
 impl Request {
-    /// Its API.
+    /// Returns the request's API.
     pub const fn api(&self) -> Api {
         match self {
             Self::Metadata(_) => Api::Metadata,
@@ -88,7 +88,7 @@ impl Request {
         }
     }
 
-    /// The topic that it changes so that metadata known before is outdated.
+    /// Returns the topic whose cached metadata this request makes stale.
     fn changes(&self) -> Option<&str> {
         match self {
             Self::CreateTopic(request) => Some(&request.name),
@@ -98,12 +98,12 @@ impl Request {
         }
     }
 
-    /// Whether its topic is another one after it, or none.
+    /// Returns whether the request creates or deletes a topic, which changes what its name refers to.
     pub(super) const fn renews(&self) -> bool {
         matches!(self, Self::CreateTopic(_) | Self::DeleteTopic(_))
     }
 
-    /// Whether asking twice does the same as asking once, and gives the same answer.
+    /// Returns whether the request is idempotent: sending it twice has the same effect and response as sending it once.
     const fn is_repeatable(&self) -> bool {
         match self {
             Self::Metadata(_)
@@ -118,7 +118,7 @@ impl Request {
     }
 }
 
-/// Requests without an answer. Owned by one client.
+/// The pending requests of one client.
 #[derive(Debug, Default)]
 pub(super) struct Requests {
     pending: BTreeMap<RequestId, Pending>,
@@ -129,7 +129,7 @@ pub(super) struct Requests {
 #[derive(Debug)]
 struct Pending {
     request: Request,
-    /// A topic is created under the number that tells one replica from the default.
+    /// Whether to create the topic with the API that distinguishes a replication factor of 1 from the default.
     counts_replicas: bool,
     deadline: Duration,
     retry_at: Duration,
@@ -140,7 +140,7 @@ struct Pending {
 }
 
 impl Requests {
-    /// Takes a question; it is given up at `deadline`.
+    /// Queues a request. It times out at `deadline`.
     pub(super) fn ask(&mut self, request: Request, deadline: Duration) -> RequestId {
         self.take(request, false, deadline)
     }
@@ -161,37 +161,37 @@ impl Requests {
         id
     }
 
-    /// A name that no question has had.
+    /// Returns a new request ID.
     pub(super) const fn next_id(&mut self) -> RequestId {
         let id = RequestId(self.next);
         self.next += 1;
         id
     }
 
-    /// Nobody waits for the answer any more. What was sent is still carried out.
+    /// Discards a request whose response is no longer needed. If it was already sent, it is still executed.
     pub(super) fn forget(&mut self, id: RequestId) {
         self.pending.remove(&id);
         self.answers.retain(|(answered, _)| *answered != id);
     }
 
-    /// What may be sent now.
+    /// Returns the requests that are ready to send.
     pub(super) fn due(&self, now: Duration) -> Vec<RequestId> {
         let due = |pending: &Pending| !pending.sent && now >= pending.retry_at;
         self.pending.iter().filter(|(_, pending)| due(pending)).map(|(&id, _)| id).collect()
     }
 
-    /// The question behind an id that [`Requests::due`] gave.
+    /// Returns the request for an ID from [`Requests::due`].
     pub(super) fn request(&self, id: RequestId) -> Option<&Request> {
         self.pending.get(&id).map(|pending| &pending.request)
     }
 
-    /// Whether its last answer was that somebody is missing who leads.
+    /// Returns whether the request's last error was a missing leader.
     pub(super) fn met_no_leader(&self, id: RequestId) -> bool {
         let last = self.pending.get(&id).and_then(|pending| pending.last_error.as_ref());
         last.is_some_and(|error| error.code() == ErrorCode::NotLeader)
     }
 
-    /// Sends one; `offsets` places a [`Request::ListOffsets`].
+    /// Sends the request `id`. `offsets` is the resolved partition of a [`Request::ListOffsets`].
     pub(super) fn send(
         &mut self,
         id: RequestId,
@@ -222,10 +222,10 @@ impl Requests {
         }
     }
 
-    /// The broker answered. Returns a topic of which what is known is outdated.
+    /// Handles the broker's response. Returns a topic whose cached metadata is now stale.
     ///
     /// # Errors
-    /// When the answer does not fit its request; the connection has to be closed.
+    /// Returns an error if the response does not match its request. The connection must then be closed.
     pub(super) fn handle_answer(
         &mut self,
         now: Duration,
@@ -257,7 +257,7 @@ impl Requests {
             outcome => {
                 let changed = match (&outcome, &pending.request) {
                     (Ok(_), request) => request.changes().map(str::to_owned),
-                    // It was there when the owner was looked up.
+                    // The partition existed when its owner was looked up.
                     (Err(error), Request::ListOffsets { topic, .. })
                         if error.code() == ErrorCode::UnknownTopicOrPartition =>
                     {
@@ -271,8 +271,8 @@ impl Requests {
         }
     }
 
-    /// The broker does not know the number under which a topic was to be created: it is asked under the former one, where 1 is the
-    /// default. Whether that is so.
+    /// Falls back to the older topic creation API, in which 1 means the default, when the broker does not know the newer one. Returns
+    /// whether the request was queued again.
     fn ask_as_before(&mut self, id: RequestId) -> bool {
         let Some(pending) = self.pending.get_mut(&id).filter(|pending| pending.counts_replicas) else {
             return false;
@@ -284,7 +284,7 @@ impl Requests {
         true
     }
 
-    /// The connection was lost before the answer.
+    /// Handles a connection that was lost before the response arrived.
     pub(super) fn handle_lost(&mut self, now: Duration, id: RequestId) {
         let Some(pending) = self.pending.get_mut(&id) else { return };
         let error = ClientError::ConnectionLost { request: pending.request.api().name() };
@@ -297,7 +297,7 @@ impl Requests {
         }
     }
 
-    /// It cannot even be sent.
+    /// Completes a request, including one that could not be sent.
     pub(super) fn finish(&mut self, id: RequestId, outcome: Result<Answer, ClientError>) {
         if let Some(Pending { request, tries, .. }) = self.pending.remove(&id) {
             let changes = request.changes().is_some() || matches!(request, Request::AlterTopic(_));
@@ -305,7 +305,7 @@ impl Requests {
         }
     }
 
-    /// Time passed: what is beyond its deadline is given up.
+    /// Fails requests whose deadline has passed.
     pub(super) fn handle_timeout(&mut self, now: Duration) {
         let expired: Vec<_> =
             self.pending.iter().filter(|(_, pending)| now >= pending.deadline).map(|(&id, _)| id).collect();
@@ -317,12 +317,12 @@ impl Requests {
         }
     }
 
-    /// The next answer.
+    /// Returns the next completed request.
     pub(super) fn poll_answer(&mut self) -> Option<(RequestId, Result<Answer, ClientError>)> {
         self.answers.pop_front()
     }
 
-    /// When time alone changes something after `now`.
+    /// Returns the next deadline or retry time after `now`.
     pub(super) fn deadline(&self, now: Duration) -> Option<Duration> {
         let times = self.pending.values().flat_map(|pending| [pending.deadline, pending.retry_at]);
         times.filter(|&at| at > now).min()
@@ -330,7 +330,7 @@ impl Requests {
 
     fn may_repeat(&self, id: RequestId, error: &ClientError) -> bool {
         let repeatable = self.pending.get(&id).is_some_and(|pending| pending.request.is_repeatable());
-        // A time-out is the one refusal that may have been carried out all the same.
+        // A timeout is the only rejection after which the request may still have been executed.
         error.fault() == Fault::Retriable && (repeatable || error.code() != ErrorCode::TimedOut)
     }
 
@@ -354,8 +354,8 @@ impl Requests {
 }
 
 impl ClientCore {
-    /// Creates a topic with as many replicas as `request` says, be it one; 0 asks for the default of the cluster. Under
-    /// [`Request::CreateTopic`] 1 does, too, and so it does where the broker does not know the difference yet.
+    /// Creates a topic with exactly the replication factor in `request`, even if that is 1; 0 selects the cluster's default. With
+    /// [`Request::CreateTopic`], or with a broker that is too old to tell the difference, 1 also selects the default.
     pub fn create_topic(
         &mut self,
         now: Duration,
@@ -366,7 +366,7 @@ impl ClientCore {
     }
 }
 
-/// The outcome that a body tells; the outer error says that the body does not fit the request.
+/// Decodes the outcome from a response body. The outer error means that the body does not match the request.
 fn decode(request: &Request, body: &[u8]) -> Result<Result<Answer, ClientError>, ClientError> {
     let answer = match request {
         Request::Metadata(_) => Answer::Metadata(frame::decode(body)?),

@@ -1,5 +1,5 @@
-//! The way to a partition: straight to the shard that leads it where that can be reached, else to the node that the client is
-//! connected to, which sends on what others lead.
+//! Routes requests for a partition: directly to the shard that leads it if that is reachable, otherwise to the node that the client is
+//! connected to, which forwards them.
 
 use core::time::Duration;
 
@@ -13,9 +13,9 @@ use super::links::{Lane, Links};
 /// How a node is reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Way {
-    /// The node that the client is connected to: it takes everything.
+    /// The node that the client is connected to, which accepts all requests.
     Home,
-    /// Another one, asked for nothing but what it leads.
+    /// Another node, used only for the partitions that it leads.
     Direct(NodeId),
 }
 
@@ -27,29 +27,29 @@ pub(crate) struct NodeShard {
 }
 
 impl NodeShard {
-    /// A shard of the node that the client is connected to.
+    /// Returns a shard of the node that the client is connected to.
     pub(crate) const fn home(shard: ShardId) -> Self {
         Self { way: Way::Home, shard }
     }
 }
 
-/// Who leads a partition.
+/// The leader of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Leader {
     pub(crate) shard: NodeShard,
     pub(crate) epoch: LeaderEpoch,
 }
 
-/// Where what is about a partition goes.
+/// The destination of a partition's requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Route {
     pub(super) shard: NodeShard,
-    /// It leads the partition, as far as the client knows, and is to say so if it does not.
+    /// Whether the shard is believed to lead the partition, and must reject the request if it does not.
     pub(super) is_leader: bool,
 }
 
-/// The way to a partition, on the lane to a shard that `lane` names; `None` while nobody is known to take it. Another node is
-/// dialled where it leads the partition, and until that has come to something everything goes on as before.
+/// Returns the route to a partition, or `None` if no shard is known to accept it. `lane` maps a shard to the lane to use. If another node
+/// leads the partition, it is dialled, and the home node is used until that connection is ready.
 pub(super) fn route(
     now: Duration,
     cluster: &mut Cluster,
@@ -71,14 +71,14 @@ pub(super) fn route(
     route_home(cluster, partition)
 }
 
-/// The way through the node that the client is connected to.
+/// Returns the route through the node that the client is connected to.
 pub(super) fn route_home(cluster: &Cluster, partition: PartitionId) -> Option<Route> {
     let shard = NodeShard::home(cluster.owner(partition)?);
     Some(Route { shard, is_leader: false })
 }
 
-/// What a node says of a partition. If another one than the client is connected to does not know it, that one's metadata is behind: it is
-/// left alone for a while, as if it did not lead. So may the one be that the client has just changed to.
+/// Maps an unknown-partition error from a node with lagging metadata to `NotLeader`, so that the node is avoided for a while. This applies
+/// to nodes other than the home node, and to a home node that the client has just switched to.
 pub(super) fn behind_is_not_leading(cluster: &Cluster, way: Way, error: u16) -> u16 {
     let is_behind =
         error == ErrorCode::UnknownTopicOrPartition.number() && (way != Way::Home || cluster.has_hearsay());
@@ -86,8 +86,8 @@ pub(super) fn behind_is_not_leading(cluster: &Cluster, way: Way, error: u16) -> 
 }
 
 impl ClientCore {
-    /// Sends everything to the node that the client is connected to, which sends on what others lead, and reads the copies that
-    /// this node has.
+    /// Sends all requests to the node that the client is connected to, which forwards those for other leaders, and reads from that node's
+    /// replicas.
     pub fn keep_to_one_node(&mut self) {
         self.cluster.keep_to_one_node();
     }

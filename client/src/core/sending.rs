@@ -1,4 +1,4 @@
-//! What a client does when it has the time: give up what is overdue, dial, and send what has become possible.
+//! Advances the client: expires overdue work, opens connections, and sends whatever is ready.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -13,27 +13,27 @@ use super::producer::Producer;
 use super::routes::{NodeShard, Route, Way, route, route_home};
 use super::{ClientCore, Effect, Purpose, Request};
 
-/// How old metadata may become without an error that shows it outdated.
+/// Maximum age of metadata when no error shows it to be stale.
 const METADATA_AGE_MAX: Duration = Duration::from_secs(300);
-/// How often a client that is busy with the only node that it knows asks whether others have joined: that one may leave next.
+/// How often an active client that knows only one node checks whether others have joined, since that node may leave next.
 const OTHERS_ASKED_EVERY: Duration = Duration::from_secs(5);
-/// How soon leaders are asked for again while something does not go straight to them, and how often that may double.
+/// Initial delay before leaders are refreshed while requests are routed indirectly, and how often the delay may double.
 const LEADERS_AFTER: Duration = Duration::from_millis(50);
 const LEADERS_DOUBLINGS_MAX: u32 = 8;
-/// Bytes that may wait for a socket before produces without answer wait too; the others are bounded by their answers.
+/// Maximum bytes queued for a socket before acks=0 produce requests are held back. Other requests are bounded by their responses.
 const TRANSMIT_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// When metadata is asked for.
+/// The schedule of metadata requests.
 #[derive(Debug, Default)]
 pub(super) struct MetadataRefresh {
     pub(super) in_flight: bool,
     pub(super) retry_at: Duration,
     pub(super) attempts: u32,
-    /// When everything is asked for again, for partitions that others have added.
+    /// When all metadata is refreshed, to discover partitions that other clients have added.
     pub(super) refresh_at: Duration,
-    /// When a node that is alone is asked whether it still is.
+    /// When to check whether the only known node is still alone.
     pub(super) others_at: Option<Duration>,
-    /// When leaders are asked for again that something does not go straight to, and how often they were in a row.
+    /// When to refresh the leaders of indirectly routed partitions, and the number of consecutive refreshes.
     pub(super) leaders_at: Duration,
     pub(super) leaders_asked: u32,
 }
@@ -62,10 +62,10 @@ impl ClientCore {
         }
         self.send_groups(now);
         self.send_produces(now);
-        // After those that may have ended an identity: nothing else might happen that would ask for the next one.
+        // Runs after the steps that may have invalidated a producer identity, since no later event might trigger a request for a new one.
         self.send_identities(now);
         self.send_fetches(now);
-        // After those that may have found a topic missing: nothing else might happen that would ask for it.
+        // Runs after the steps that may have found a topic missing, since no later event might trigger a request for it.
         self.send_metadata(now);
         for lane in self.links.idle(now, self.config.idle_timeout) {
             self.remove_link(lane);
@@ -94,13 +94,13 @@ impl ClientCore {
                     self.cluster.addresses.shard_of(node, shard.unwrap_or_default()).cloned()
                 }
                 (Way::Home, None) => Some(self.cluster.addresses.current().clone()),
-                // The map of a broker that was lost may be that of the last run.
+                // After losing the broker, its shard map may be from its previous run.
                 (Way::Home, Some(_)) if !control_ready => continue,
                 (Way::Home, Some(shard)) => self.cluster.shard(shard).cloned(),
             };
             match endpoint {
                 Some(endpoint) => self.effects.push_back(self.links.dial(lane, endpoint, deadline)),
-                // That shard is no more; the owners are being asked for again.
+                // That shard no longer exists; the owners are being refreshed.
                 None => self.remove_link(lane),
             }
         }
@@ -114,7 +114,7 @@ impl ClientCore {
             self.metadata.refresh_at = now + METADATA_AGE_MAX;
             self.cluster.handle_aged();
         }
-        // No deadline leads here: an idle client stays idle.
+        // No deadline triggers this, so an idle client stays idle.
         if self.metadata.others_at.is_none_or(|at| at <= now)
             && self.metadata.others_at.replace(now + OTHERS_ASKED_EVERY).is_some()
         {
@@ -163,7 +163,7 @@ impl ClientCore {
                         Ok(Some(partition)) => partition,
                         Ok(None) => continue,
                         Err(error) => {
-                            // It may have more partitions than when it was last heard of.
+                            // The topic may have gained partitions since its metadata was fetched.
                             self.cluster.handle_outdated(topic);
                             self.requests.finish(id, Err(error));
                             continue;
@@ -266,7 +266,7 @@ impl ClientCore {
     }
 }
 
-/// Partitions of which a batch may be sent, by the shard that takes it; those of which none is known have to wait for it.
+/// Groups the partitions that have a sendable batch by route. Partitions without a known route have to wait.
 fn by_route(
     now: Duration,
     cluster: &mut Cluster,
@@ -278,7 +278,7 @@ fn by_route(
         let found = if producer.hears_answers() {
             route(now, cluster, links, partition, Lane::Requests)
         } else {
-            // Nobody would hear that a leader is none any more, nor whether what went another way before has come through.
+            // Without responses, the client would not learn of a leader change, nor whether batches sent by another route have arrived.
             route_home(cluster, partition)
         };
         match found {

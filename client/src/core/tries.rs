@@ -1,11 +1,11 @@
-//! What is known of the attempts at one batch or request.
+//! Tracks the attempts to send one batch or request.
 
 use ringmain_wire::native::errors::ErrorCode;
 
 use crate::error::ClientError;
 use crate::progress::Progress;
 
-/// Counts attempts, and those of them that are known to have left nothing.
+/// Counts attempts, and how many of them are known to have had no effect.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Tries {
     sent: u32,
@@ -13,24 +13,24 @@ pub(super) struct Tries {
 }
 
 impl Tries {
-    /// One is given to a connection.
+    /// Records that an attempt was handed to a connection.
     pub(super) const fn handle_sent(&mut self) {
         self.sent = self.sent.saturating_add(1);
     }
 
-    /// Nothing of one was done.
+    /// Records that an attempt had no effect.
     pub(super) const fn handle_refused(&mut self) {
         self.refused = self.refused.saturating_add(1);
     }
 
-    /// The broker has refused a question. A time-out is the one refusal that may have been carried out all the same.
+    /// Handles a rejected request. A timeout is the only rejection after which the request may still have been executed.
     pub(super) fn handle_refusal_of_question(&mut self, error: &ClientError) {
         if error.code() != ErrorCode::TimedOut {
             self.handle_refused();
         }
     }
 
-    /// Why a question is given up, with how far it has come. One that `changes` nothing leaves no doubt worth telling.
+    /// Marks a failed request's error with how far it got. An unknown outcome is mentioned only if the request `changes` something.
     pub(super) fn explain(self, error: ClientError, changes: bool) -> ClientError {
         match self.progress() {
             Progress::NotSent => error.after(Progress::NotSent),
@@ -39,7 +39,7 @@ impl Tries {
         }
     }
 
-    /// How far it has come, if it is given up now.
+    /// Returns how far the batch or request got, if it is abandoned now.
     pub(super) const fn progress(self) -> Progress {
         match self.sent {
             0 => Progress::NotSent,

@@ -1,4 +1,4 @@
-//! Questions about topics and offsets, one method each.
+//! Admin requests about topics and offsets, with one method per request.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +14,11 @@ use super::{Client, Forget, Phase};
 use crate::core::{Answer, ENDS_PARTITIONS_MAX, PartitionEnds, Request};
 use crate::error::ClientError;
 
-/// Every method waits for at most the client's request timeout. Errors are what the broker answered, or
-/// [`ClientError::TimedOut`]; [`ClientError::ConnectionLost`] where asking again might do something twice.
+/// Every method waits for at most the client's request timeout. Errors are the broker's error, [`ClientError::TimedOut`], or
+/// [`ClientError::ConnectionLost`] if a retry might execute the request twice.
 impl Client {
-    /// Creates a topic; it can be used everywhere when this returns. A replication factor of 1 asks for the default of the
-    /// cluster, as programs say it that were written before there were clusters.
+    /// Creates a topic, which is usable everywhere when this returns. A replication factor of 1 selects the cluster's default, because
+    /// programs that predate clusters send that value.
     ///
     /// # Errors
     /// As above.
@@ -26,7 +26,7 @@ impl Client {
         self.describe(Request::CreateTopic(request)).await
     }
 
-    /// The same with as many replicas as `request` says, be it a single one; 0 asks for the default.
+    /// Creates a topic with exactly the replication factor in `request`, even if that is 1; 0 selects the default.
     ///
     /// # Errors
     /// As above.
@@ -38,7 +38,7 @@ impl Client {
         topic_of(self.ask_by(|core, now| core.create_topic(now, request, timeout)).await?)
     }
 
-    /// All topics by name; `internal`: also those of the broker itself.
+    /// Lists all topics by name. With `internal`, includes the broker's internal topics.
     ///
     /// # Errors
     /// As above.
@@ -49,7 +49,7 @@ impl Client {
         }
     }
 
-    /// What the shards of the node that answers hold and have done.
+    /// Returns the memory use and counters of the responding node's shards.
     ///
     /// # Errors
     /// As above.
@@ -60,7 +60,7 @@ impl Client {
         }
     }
 
-    /// How long produce requests have spent in each of their stages, on every shard of the node that answers.
+    /// Returns the latency of each stage of produce requests, for every shard of the responding node.
     ///
     /// # Errors
     /// As above.
@@ -71,7 +71,7 @@ impl Client {
         }
     }
 
-    /// A topic with its partitions and settings.
+    /// Describes a topic with its partitions and settings.
     ///
     /// # Errors
     /// As above.
@@ -96,7 +96,7 @@ impl Client {
             .await
     }
 
-    /// Deletes a topic and its records; returns the id that is gone.
+    /// Deletes a topic and its records. Returns the deleted topic's ID.
     ///
     /// # Errors
     /// As above.
@@ -107,10 +107,10 @@ impl Client {
         }
     }
 
-    /// Who owns the partitions of those topics, or of all.
+    /// Returns the partition owners of the given topics, or of all topics.
     ///
     /// # Errors
-    /// As above; a topic that does not exist is told by its own error number.
+    /// As above. A topic that does not exist is reported in its own error field.
     pub async fn metadata(&self, topics: Option<Vec<String>>) -> Result<Vec<TopicMetadata>, ClientError> {
         match self.question(Request::Metadata(MetadataRequest { topics })).await? {
             Answer::Metadata(metadata) => Ok(metadata.topics),
@@ -118,7 +118,7 @@ impl Client {
         }
     }
 
-    /// The first record of a partition that is not older than `timestamp`, or one of its ends.
+    /// Looks up the first record of a partition that is not older than `timestamp`, or the partition's start or end.
     ///
     /// # Errors
     /// As above.
@@ -134,8 +134,8 @@ impl Client {
         }
     }
 
-    /// Where all partitions of those topics begin and end, many of them in one request. Those that cannot tell are left
-    /// out: a topic may have been deleted since `topics` were asked for.
+    /// Returns the start and end offsets of all partitions of `topics`, with many partitions per request. Partitions whose lookup fails are
+    /// omitted, since a topic may have been deleted after `topics` was fetched.
     ///
     /// # Errors
     /// As above.

@@ -1,4 +1,4 @@
-//! Heap allocations a record: counts, which no noise of a machine moves. The ceilings may only fall.
+//! Tests the number of heap allocations per record, which machine noise does not affect. The ceilings may only be lowered.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::core::{ClientConfig, ConsumerConfig, Fetched, ProduceRecord, Producer
 
 const TOPIC: &str = "orders";
 const RECORDS: u64 = 20_000;
-/// For [`RECORDS`] records of 100 bytes in batches of 16 KiB, whoever carries the connections included.
+/// The ceiling for [`RECORDS`] records of 100 bytes in batches of 16 KiB, including the connection tasks.
 const PRODUCED_MAX: u64 = 2_200;
 const CONSUMED_MAX: u64 = 300;
 
@@ -21,7 +21,7 @@ fn allocations_are_by_the_batch_and_not_by_the_record() {
     let client = runtime.block_on(Client::connect(&broker.address, ClientConfig::default())).unwrap();
     let producer = client.producer(ProducerConfig {
         batch_bytes: 16 * 1024,
-        // Only full batches leave.
+        // Only full batches are sent.
         linger: Duration::from_secs(60),
         ..ProducerConfig::default()
     });
@@ -33,7 +33,7 @@ fn allocations_are_by_the_batch_and_not_by_the_record() {
             producer.flush().await.unwrap();
         });
     };
-    // Until everything has the size that it keeps.
+    // Warm up, so that all buffers reach their steady-state size.
     produce();
     hold("producing", allocation_counter::measure(produce).count_total, PRODUCED_MAX);
 
@@ -56,6 +56,6 @@ fn allocations_are_by_the_batch_and_not_by_the_record() {
 fn hold(what: &str, allocations: u64, ceiling: u64) {
     println!("{what} {RECORDS} records: {allocations} allocations");
     assert!(allocations <= ceiling, "{what}: {allocations} allocations, at most {ceiling} are allowed");
-    // How many batches share a request depends on the moment.
+    // The number of batches per request depends on timing.
     assert!(allocations * 3 > ceiling, "{what}: {allocations} allocations: lower the ceiling of {ceiling}");
 }

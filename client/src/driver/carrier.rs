@@ -1,4 +1,4 @@
-//! The task that does what the core asks for, and one task a connection.
+//! The driver task that performs the core's effects, and one task per connection.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, IoSlice};
@@ -18,7 +18,7 @@ use super::{Phase, Shared};
 use crate::core::{ConnectionId, Effect, Endpoint};
 use crate::security::Tls;
 
-/// A connection's task and the way to it.
+/// A connection's task and the channel to it.
 struct Line {
     segments: mpsc::UnboundedSender<Vec<Bytes>>,
     task: AbortHandle,
@@ -30,14 +30,14 @@ impl Drop for Line {
     }
 }
 
-/// Segments given to one system call.
+/// Maximum segments per system call.
 const SEGMENTS_MAX: usize = 64;
-/// What is said of a connection that the other side has ended.
+/// The reason reported for a connection that the other side closed.
 const CLOSED: &str = "closed by the other side";
-/// Room for one read.
+/// The size of the read buffer.
 const READ_BYTES: usize = 64 * 1024;
 
-/// Tells the end also where the runtime is the first to end.
+/// Closes the client on drop, which also covers the runtime shutting down first.
 struct Ending<'a>(&'a Shared);
 
 impl Drop for Ending<'_> {
@@ -46,7 +46,7 @@ impl Drop for Ending<'_> {
     }
 }
 
-/// Carries out effects until the client is closed.
+/// Performs effects until the client is closed.
 pub(super) async fn carry(shared: Arc<Shared>) {
     let _ending = Ending(&shared);
     let mut lines = BTreeMap::new();
@@ -70,7 +70,7 @@ pub(super) async fn carry(shared: Arc<Shared>) {
         if has_room {
             shared.room.notify_waiters();
         }
-        // One beyond what the clock can tell is none.
+        // A deadline beyond the clock's range is treated as no deadline.
         match deadline.and_then(|deadline| shared.epoch.checked_add(deadline)) {
             Some(deadline) => {
                 // Woken or timed out: either way there may be something to do.
@@ -99,7 +99,7 @@ fn carry_out(shared: &Arc<Shared>, lines: &mut BTreeMap<ConnectionId, Line>, eff
     }
 }
 
-/// Establishes one connection and carries bytes both ways until it ends.
+/// Establishes one connection and relays bytes in both directions until it ends.
 async fn hold(
     shared: Arc<Shared>,
     connection: ConnectionId,
@@ -149,7 +149,7 @@ async fn connect(endpoint: &Endpoint, tls: Option<&Tls>) -> io::Result<Stream> {
     Stream::new(stream, &endpoint.host, tls).await
 }
 
-/// Carries bytes both ways until the other side ends the connection.
+/// Relays bytes in both directions until the other side closes the connection.
 async fn relay(
     shared: &Shared,
     connection: ConnectionId,
@@ -161,18 +161,17 @@ async fn relay(
     tokio::select! {
         ended = &mut receiving => ended,
         Err(error) = send(shared, connection, writer, segments) => {
-            // Who hangs up may have said why before.
+            // The other side may have sent a reason before closing.
             receiving.await.and(Err(error))
         }
     }
 }
 
-/// Looks up a name on a thread of its own. Nothing can end that before the name servers answer, and a runtime that ends waits for all that
-/// its own threads do.
+/// Runs a name lookup on its own thread. A lookup cannot be cancelled, and a runtime that shuts down waits for all work on its own threads.
 async fn apart<T: Send + 'static>(look_up: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
     let (sender, found) = oneshot::channel();
     let thread = std::thread::Builder::new().name("ringmain-lookup".to_owned());
-    // Nobody may wait for it any more.
+    // The caller may have stopped waiting.
     thread.spawn(move || drop(sender.send(look_up())))?;
     found.await.unwrap_or_else(|_| Err(io::Error::other("the look-up of the name has panicked")))
 }
@@ -214,14 +213,14 @@ async fn send(
             }
             release(&mut unsent, written);
         }
-        // What is encrypted may still wait for the socket.
+        // Encrypted data may still be buffered.
         writer.flush().await?;
         shared.command(|state, _| state.core.handle_sent(connection));
     }
     Ok(())
 }
 
-/// Lets go of what the socket has: the answer to it may come before the rest is sent, and then its memory is used again.
+/// Drops the bytes already written. Their response may arrive before the rest is sent, and their memory is then reused.
 fn release(unsent: &mut VecDeque<Bytes>, mut written: usize) {
     while let Some(first) = unsent.front_mut() {
         if first.len() > written {
@@ -233,12 +232,12 @@ fn release(unsent: &mut VecDeque<Bytes>, mut written: usize) {
     }
 }
 
-/// What went wrong, without the number that means nothing to people.
+/// Describes an IO error without the OS error number.
 fn describe(error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::ConnectionRefused => "connection refused".to_owned(),
         io::ErrorKind::ConnectionReset => "connection reset".to_owned(),
-        // Within TLS an end has to be announced, and a process that is killed announces nothing.
+        // TLS requires a close notification, which a killed process does not send.
         io::ErrorKind::UnexpectedEof => CLOSED.to_owned(),
         _ => error.to_string(),
     }

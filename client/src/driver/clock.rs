@@ -1,13 +1,13 @@
-//! The time of a record's sending, told from the monotonic clock, which is read for each record anyway.
+//! Derives record timestamps from the monotonic clock, which is read for each record anyway.
 
 use std::time::Duration;
 
 use ringmain_wire::ids::TimestampMs;
 
-/// How long a reading of the wall clock is built upon: as long as it may take until its being set is noticed.
+/// How long a wall-clock reading is reused, and so how long a clock adjustment may go unnoticed.
 const READING_AGE_MAX: Duration = Duration::from_millis(10);
 
-/// The wall clock as it was read last.
+/// The most recent reading of the wall clock.
 #[derive(Debug, Default)]
 pub(super) struct WallClock {
     reading: Option<Reading>,
@@ -15,14 +15,14 @@ pub(super) struct WallClock {
 
 #[derive(Clone, Copy, Debug)]
 struct Reading {
-    /// When, by the monotonic clock.
+    /// The monotonic time of the reading.
     at: Duration,
     since_epoch: Duration,
 }
 
 impl WallClock {
-    /// The wall clock's time at `now`; `read` reads it, as time since 1970, and the monotonic clock behind it: so that what is
-    /// built upon it is never ahead of time.
+    /// Returns the wall-clock time at `now`. `read` reads the wall clock, as time since 1970, and then the monotonic clock. That order
+    /// ensures that derived timestamps are never in the future.
     pub(super) fn at(&mut self, now: Duration, read: impl FnOnce() -> (Duration, Duration)) -> TimestampMs {
         let passed = |reading: Reading| Some((reading, now.checked_sub(reading.at)?));
         let recent = self.reading.and_then(passed).filter(|&(_, passed)| passed < READING_AGE_MAX);

@@ -1,4 +1,4 @@
-//! Questions about the cluster itself: its nodes, and how the replicas of a topic stand.
+//! Requests about the cluster itself: its nodes and the status of a topic's replicas.
 
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::cluster::{ClusterDescription, DriversResponse, NodeDriver, TopicReplicas};
@@ -13,10 +13,10 @@ use crate::Endpoint;
 use crate::core::Inquiry;
 use crate::error::ClientError;
 
-/// Every method waits for at most the client's request timeout. A broker of a release before these questions refuses them with
+/// Every method waits for at most the client's request timeout. A broker that predates these requests rejects them with
 /// [`ErrorCode::UnsupportedVersion`](crate::ErrorCode::UnsupportedVersion).
 impl Client {
-    /// The nodes of the cluster as the one sees them that answers, and what is wrong between them.
+    /// Describes the cluster's nodes as the responding node sees them, and any problems between them.
     ///
     /// # Errors
     /// As above.
@@ -24,7 +24,7 @@ impl Client {
         self.inquire(Inquiry::Cluster).await
     }
 
-    /// What carries out the IO of each node, as far as the one knows that answers.
+    /// Returns the IO driver of each node, as far as the responding node knows.
     ///
     /// # Errors
     /// As above.
@@ -33,7 +33,7 @@ impl Client {
         Ok(answer.nodes)
     }
 
-    /// Who leads the partitions of a topic, and how their replicas stand.
+    /// Returns the leader and replica status of each partition of a topic.
     ///
     /// # Errors
     /// As above.
@@ -41,8 +41,8 @@ impl Client {
         self.inquire(Inquiry::Replicas(topic.to_owned())).await
     }
 
-    /// The topics that the node knows which answers, and its shards that own their partitions. Unlike [`Client::metadata`] it does not
-    /// wait until that node has learnt of all topics of its cluster.
+    /// Returns the topics that the responding node knows, with the shards that own their partitions. Unlike [`Client::metadata`], this does
+    /// not wait until that node has learned of all topics in its cluster.
     ///
     /// # Errors
     /// As above.
@@ -51,7 +51,7 @@ impl Client {
         Ok(answer.topics)
     }
 
-    /// Where clients reach the other nodes of the cluster, as far as the one knows that answers.
+    /// Returns the client addresses of the cluster's other nodes, as far as the responding node knows them.
     ///
     /// # Errors
     /// As above.
@@ -62,7 +62,7 @@ impl Client {
         Ok(answer.nodes.into_iter().filter_map(first_shard).collect())
     }
 
-    /// What each topic takes on the disks of the node that answers, in bytes.
+    /// Returns the disk usage of each topic on the responding node, in bytes.
     ///
     /// # Errors
     /// As above.
@@ -71,7 +71,7 @@ impl Client {
         Ok(answer.topics)
     }
 
-    /// The partitions that take most of the work of their shards, whether these keep up, and the keys with most of that work.
+    /// Returns the partitions that cause most of their shard's load, whether the shards keep up, and the keys that cause most of that load.
     ///
     /// # Errors
     /// As above.

@@ -1,16 +1,16 @@
-//! What must not be lost in silence.
+//! Reports problems that must not go unnoticed.
 
 use std::io::{self, Write};
 
 use tracing::dispatcher::get_default;
 use tracing::subscriber::NoSubscriber;
 
-/// Says it in the program's log, or on stderr where it has none.
+/// Logs a warning, or writes it to stderr if the program has no `tracing` subscriber.
 pub(super) fn complain(words: &str) {
     if has_log() {
         tracing::warn!("{words}");
     } else {
-        // Without a stderr there is nobody to be told.
+        // If stderr fails, there is nowhere left to report to.
         let _ = writeln!(io::stderr(), "ringmain-client: {words}");
     }
 }

@@ -1,4 +1,4 @@
-//! One connection to a host with several addresses, of which some may lead nowhere (RFC 8305).
+//! Connects to a host with several addresses, some of which may be unreachable (RFC 8305).
 
 use std::io;
 use std::net::SocketAddr;
@@ -7,13 +7,13 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-/// An address that has not answered by then is not waited for alone any more: the next one is tried beside it.
+/// If an address has not responded within this time, the next one is tried concurrently.
 const NEXT_AFTER: Duration = Duration::from_millis(250);
 
-/// The first connection that `connect` establishes with one of these addresses.
+/// Returns the first connection that `connect` establishes to one of the addresses.
 ///
 /// # Errors
-/// That of the last one to fail, when all have.
+/// Returns the last error if all addresses fail.
 pub(super) async fn first_of<T, F>(
     addresses: Vec<SocketAddr>,
     connect: impl Fn(SocketAddr) -> F,
@@ -31,7 +31,7 @@ where
         if let Some(address) = next {
             attempts.spawn(connect(address));
         }
-        // The others end when this returns.
+        // The other attempts are aborted on return.
         tokio::select! {
             attempt = attempts.join_next() => match attempt {
                 Some(Ok(Ok(connection))) => return Ok(connection),
@@ -44,7 +44,7 @@ where
     }
 }
 
-/// IPv6 and IPv4 take turns, beginning with what the resolver prefers: often all addresses of one kind lead nowhere.
+/// Interleaves IPv6 and IPv4, starting with the resolver's preference, because often all addresses of one family are unreachable.
 fn in_turns(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let is_first = addresses.first().map(SocketAddr::is_ipv6);
     let (preferred, others): (Vec<_>, Vec<_>) =

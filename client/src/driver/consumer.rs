@@ -15,17 +15,17 @@ use crate::error::ClientError;
 pub enum Start {
     /// At the first record that is stored.
     Beginning,
-    /// Behind the last record that is committed.
+    /// After the last committed record.
     End,
     /// At that offset.
     Offset(Offset),
-    /// That many records before the end, or at the first one.
+    /// That many records before the end, or at the first record if there are fewer.
     Tail(u64),
-    /// At the first record that is not older, or at the end.
+    /// At the first record that is not older than this time, or else at the end.
     Time(TimestampMs),
 }
 
-/// Reads partitions. Cheap to clone; clones share the records: each goes to one of them.
+/// Reads partitions. Cheap to clone; each record goes to exactly one of the clones.
 #[derive(Clone, Debug)]
 pub struct Consumer {
     handle: Arc<Handle>,
@@ -38,16 +38,16 @@ struct Handle {
 }
 
 impl Client {
-    /// Opens a consumer that reads nothing yet.
+    /// Opens a consumer with no assigned partitions.
     pub fn consumer(&self, config: ConsumerConfig) -> Consumer {
         let key = self.shared().command(|state, _| state.core.open_consumer(config));
         Consumer { handle: Arc::new(Handle { client: self.clone(), key }) }
     }
 
-    /// What the client knows of a topic; asks the broker when that is nothing.
+    /// Returns a topic's cached metadata, or requests it from the broker if there is none.
     ///
     /// # Errors
-    /// When there is no such topic, or no answer in time.
+    /// Returns an error if the topic does not exist or the request times out.
     pub async fn topic(&self, name: &str) -> Result<Arc<Topic>, ClientError> {
         let shared = self.shared();
         let known = shared.command(|state, _| state.core.topic(name))?;
@@ -57,7 +57,7 @@ impl Client {
         }
     }
 
-    /// What the broker says of a topic now: others may have added partitions to it, or created it anew.
+    /// Fetches a topic's current metadata, since other clients may have added partitions or recreated it.
     ///
     /// # Errors
     /// Those of [`Client::topic`].
@@ -77,10 +77,10 @@ impl Client {
         })
     }
 
-    /// The offset that `start` means in a partition now.
+    /// Resolves `start` to an offset in a partition.
     ///
     /// # Errors
-    /// When topic or partition do not exist, or no answer comes in time.
+    /// Returns an error if the topic or partition does not exist, or the request times out.
     pub async fn offset_of(
         &self,
         topic: &str,
@@ -90,11 +90,11 @@ impl Client {
         self.offset_before(topic, partition, start, TIMESTAMP_END).await
     }
 
-    /// The same in a partition that may have no leader, because most of its nodes are gone: there [`Client::offset_of`] finds no end.
-    /// This one takes for the end what the node that answers knows to be committed. There may be more, also while there is a leader.
+    /// Like [`Client::offset_of`], but also works if the partition has no leader because most of its nodes are down. It uses as the end
+    /// what the responding node knows to be committed. More may be committed, even while there is a leader.
     ///
     /// # Errors
-    /// Those of [`Client::offset_of`], and where no node that can be reached has a copy.
+    /// Those of [`Client::offset_of`]. Also fails if no reachable node has a replica.
     pub async fn known_offset_of(
         &self,
         topic: &str,
@@ -104,7 +104,7 @@ impl Client {
         self.offset_before(topic, partition, start, TIMESTAMP_KNOWN_END).await
     }
 
-    /// The offset that `start` means in a partition that ends where `end` says.
+    /// Resolves `start` to an offset, using the lookup constant `end` to find the partition's end.
     async fn offset_before(
         &self,
         topic: &str,
@@ -121,7 +121,7 @@ impl Client {
             Start::Time(time) => match listed(time).await? {
                 Offset(..0) => {
                     let end = listed(end).await?;
-                    // The first such record may have come between these answers: it would be skipped.
+                    // Look again: a matching record may have arrived between the two lookups and would be skipped.
                     let found = listed(time).await?;
                     Ok(if found < Offset::ZERO { end } else { found })
                 }
@@ -137,10 +137,10 @@ impl Client {
 }
 
 impl Consumer {
-    /// Reads a partition from `start` on; one that is read already goes on there (seek). Returns the offset.
+    /// Starts reading a partition at `start`, or seeks there if it is already assigned. Returns the offset.
     ///
     /// # Errors
-    /// When topic or partition do not exist, or no answer comes in time.
+    /// Returns an error if the topic or partition does not exist, or a request times out.
     pub async fn assign(
         &self,
         topic: &str,
@@ -150,11 +150,11 @@ impl Consumer {
         self.assign_all(topic, &[(partition, start)]).await.map(|offsets| offsets[0])
     }
 
-    /// Reads partitions of one topic, all from the same moment on: none waits behind a fetch that another one parks.
-    /// Returns their offsets in the same order.
+    /// Starts reading several partitions of one topic at the same moment, so that none waits behind another's parked fetch. Returns their
+    /// offsets in the same order.
     ///
     /// # Errors
-    /// When topic or a partition do not exist, or no answer comes in time; nothing has been assigned then.
+    /// Returns an error if the topic or a partition does not exist, or a request times out. Nothing is assigned in that case.
     pub async fn assign_all(
         &self,
         topic: &str,
@@ -179,8 +179,8 @@ impl Consumer {
         Ok(offsets)
     }
 
-    /// Reads all partitions that a topic has now from `start` on, and those that are added to it later from their first
-    /// record on, as [`Consumer::follow`] does. Returns the offsets of the former by partition.
+    /// Reads all current partitions of a topic from `start`, and partitions added later from their first record, as [`Consumer::follow`]
+    /// does. Returns the offsets of the current partitions, by index.
     ///
     /// # Errors
     /// Those of [`Consumer::assign_all`].
@@ -192,16 +192,16 @@ impl Consumer {
         Ok(offsets)
     }
 
-    /// Reads partitions that are added to a topic from their first record on, some seconds later at most; `topic` says which
-    /// it has already. [`Consumer::unassign`] ends that for each of them, and the end of the topic for all.
+    /// Automatically reads partitions that are added to a topic, from their first record and within a few seconds. `topic` determines which
+    /// partitions already exist. [`Consumer::unassign`] stops reading one of them, and deleting the topic stops all.
     pub fn follow(&self, topic: &Topic) {
         self.handle.client.shared().command(|state, now| state.core.follow(now, self.handle.key, topic));
     }
 
-    /// Goes on elsewhere in a partition that is read: what was fetched and not taken is dropped. Returns the offset.
+    /// Seeks in an assigned partition and drops its prefetched records. Returns the offset.
     ///
     /// # Errors
-    /// When this consumer does not read it, and those of [`Consumer::assign`].
+    /// Returns an error if the partition is not assigned to this consumer, and those of [`Consumer::assign`].
     pub async fn seek(
         &self,
         topic: &str,
@@ -217,7 +217,7 @@ impl Consumer {
         let known = client.topic(topic).await?;
         let offset = client.offset_of(topic, partition, start).await?;
         client.shared().command(|state, _| {
-            // Others may have it by now: a rebalance does not wait for the answer.
+            // Another member may own the partition by now: a rebalance does not wait for the response.
             let (key, id) = (self.handle.key, known.partition(partition)?);
             state.core.position(key, id).ok_or_else(unread)?;
             let end = state.core.range_end(key, id);
@@ -228,51 +228,50 @@ impl Consumer {
         Ok(offset)
     }
 
-    /// Reads a partition no further.
+    /// Stops reading a partition.
     pub fn unassign(&self, topic: &str, partition: PartitionIndex) {
         self.change(topic, partition, |core, consumer, partition| core.unassign(consumer, partition));
     }
 
-    /// Gives out no more records of a partition, not those that were fetched either, until [`Consumer::resume`]; it keeps
-    /// its place, and others go on.
+    /// Stops returning a partition's records, including prefetched ones, until [`Consumer::resume`]. Its position is kept, and other
+    /// partitions continue.
     pub fn pause(&self, topic: &str, partition: PartitionIndex) {
         self.change(topic, partition, |core, consumer, partition| core.set_paused(consumer, partition, true));
     }
 
-    /// Goes on with a partition that was paused.
+    /// Resumes a paused partition.
     pub fn resume(&self, topic: &str, partition: PartitionIndex) {
         self.change(topic, partition, |core, consumer, partition| {
             core.set_paused(consumer, partition, false);
         });
     }
 
-    /// Where this consumer stands in a partition; `None` when it does not read it.
+    /// Returns this consumer's position in a partition, or `None` if the partition is not assigned.
     pub fn position(&self, topic: &str, partition: PartitionIndex) -> Option<Position> {
         let state = self.handle.client.shared().lock();
         state.core.position(self.handle.key, state.core.partition(topic, partition)?)
     }
 
-    /// The next records, those of one batch, or a partition that is read no further. Waits for as long as it takes,
-    /// over restarts of the broker too.
+    /// Returns the records of the next batch, or the failure of a partition. Waits indefinitely, even across broker restarts.
     ///
     /// # Errors
-    /// [`ClientError::Closed`], or [`ClientError::EndOfRange`] behind the last record of a [range](Consumer::assign_range).
+    /// [`ClientError::Closed`], or [`ClientError::EndOfRange`] after the last record of a [range](Consumer::assign_range).
     pub async fn next(&self) -> Result<Fetched, ClientError> {
         tokio::task::coop::consume_budget().await;
         self.handle.client.shared().wait_for(|state| self.take(state, ClientCore::poll_fetched)).await
     }
 
-    /// What [`Consumer::next`] would give at once.
+    /// Returns what [`Consumer::next`] would return without waiting, if anything.
     pub fn try_next(&self) -> Option<Result<Fetched, ClientError>> {
         self.take(&mut self.handle.client.shared().lock(), ClientCore::poll_fetched)
     }
 
-    /// The next record, or why a partition is read no further; the outer error is the end of the client or of a range.
+    /// Returns the next record, or the error that stopped a partition. The outer error means that the client or the range has ended.
     pub(super) async fn next_record(&self) -> Result<Result<Record, ClientError>, ClientError> {
         self.handle.client.shared().wait_for(|state| self.take(state, ClientCore::poll_record)).await
     }
 
-    /// What [`Consumer::next_record`] would give at once.
+    /// Returns what [`Consumer::next_record`] would return without waiting, if anything.
     pub(super) fn try_next_record(&self) -> Option<Result<Result<Record, ClientError>, ClientError>> {
         self.take(&mut self.handle.client.shared().lock(), ClientCore::poll_record)
     }
@@ -290,7 +289,7 @@ impl Consumer {
             self.handle.client.shared().work.notify_one();
         }
         if state.core.is_at_end(self.handle.key) {
-            // Clones may wait for a record that will not come.
+            // Wake clones that are waiting for a record that will never come.
             self.handle.client.shared().changed.notify_waiters();
             return Some(taken.ok_or(ClientError::EndOfRange));
         }
@@ -303,7 +302,7 @@ impl Consumer {
         &self.handle.client
     }
 
-    /// Its name in the core.
+    /// Returns the consumer's key in the core.
     pub(super) fn key(&self) -> ConsumerKey {
         self.handle.key
     }

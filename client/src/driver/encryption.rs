@@ -1,4 +1,4 @@
-//! One connection as bytes go over it: plain, or within TLS.
+//! The byte stream of one connection: plaintext or TLS.
 
 use std::io;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use tokio_rustls::client::TlsStream;
 
 use crate::security::{Tls, TlsProblem};
 
-/// rustls reads 4 KiB at a time: from here, and not from the kernel.
+/// Size of the buffer that serves the 4 KiB reads of rustls, so that they do not each go to the kernel.
 const CIPHERTEXT_BYTES: usize = 32 * 1024;
 
 /// An established connection.
@@ -21,10 +21,10 @@ pub(super) enum Stream {
 }
 
 impl Stream {
-    /// Encrypts a new connection to `host`, if that is wanted.
+    /// Wraps a new connection to `host`, with TLS if it is configured.
     ///
     /// # Errors
-    /// Those that [`Tls::problem`] explains, and those of the connection.
+    /// Returns TLS errors, which [`Tls::problem`] explains, and connection errors.
     pub(super) async fn new(stream: TcpStream, host: &str, tls: Option<&Tls>) -> io::Result<Self> {
         let Some(tls) = tls else { return Ok(Self::Plain(stream)) };
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {

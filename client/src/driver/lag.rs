@@ -1,4 +1,4 @@
-//! How far readers are behind, by where the broker says that partitions end now.
+//! Computes consumer lag from the current end offsets that the broker reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use super::{Client, Consumer, GroupConsumer};
 use crate::core::PartitionEnds;
 use crate::error::ClientError;
 
-/// How far a reader is behind in one partition.
+/// The lag of a reader in one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PartitionLag {
@@ -17,15 +17,15 @@ pub struct PartitionLag {
     pub topic: Arc<str>,
     /// The partition.
     pub partition: PartitionIndex,
-    /// The next record to be read.
+    /// The offset of the next record to read.
     pub offset: Offset,
-    /// Where the partition begins and ends; `None` where nobody can tell, as without a leader or after its topic was deleted.
+    /// The partition's start and end offsets; `None` if they are unavailable, for example without a leader or after the topic was deleted.
     pub ends: Option<PartitionEnds>,
 }
 
 impl PartitionLag {
-    /// Offsets that are still to be read; markers, aborted records and what compaction took count, too. `None` without
-    /// [`ends`](Self::ends).
+    /// Returns the number of offsets left to read, including markers, aborted records and records removed by compaction. Returns `None`
+    /// without [`ends`](Self::ends).
     pub fn records(&self) -> Option<u64> {
         let PartitionEnds { start, end, .. } = self.ends?;
         Some(u64::try_from(end.get().saturating_sub(self.offset.max(start).get())).unwrap_or(0))
@@ -33,8 +33,8 @@ impl PartitionLag {
 }
 
 impl Client {
-    /// How far a group is behind in each partition for which it has committed an offset, by topic and partition. It need not have
-    /// members, nor this client be one.
+    /// Returns a group's lag in each partition for which it has committed an offset, ordered by topic and partition. The group need not
+    /// have members, and this client need not be one.
     ///
     /// # Errors
     /// Those of [`Client::committed_offsets`] and [`Client::ends`].
@@ -65,12 +65,12 @@ impl Client {
 }
 
 impl Consumer {
-    /// How far it is behind in each partition that it reads, by topic and partition. This asks the broker.
-    /// [`Position::lag`](crate::Position::lag) does not, and so misses what came since the last fetch: a consumer that is paused or
-    /// slow does not fetch.
+    /// Queries the broker for the consumer's lag in each assigned partition, ordered by topic and partition.
+    /// [`Position::lag`](crate::Position::lag) makes no request and so misses records written since the last fetch, and a paused or slow
+    /// consumer does not fetch.
     ///
     /// # Errors
-    /// When no answer comes in time.
+    /// Returns an error if a request times out.
     pub async fn lag(&self) -> Result<Vec<PartitionLag>, ClientError> {
         let positions = self.client().shared().lock().core.positions(self.key());
         let places = positions.into_iter().map(|(topic, partition, at)| (topic, partition, at.offset));
@@ -79,11 +79,11 @@ impl Consumer {
 }
 
 impl GroupConsumer {
-    /// The same as [`Consumer::lag`] for the partitions that this member has: what it has not given out yet. [`Client::group_lag`]
-    /// counts from what is committed.
+    /// Like [`Consumer::lag`], for this member's partitions: counts the records not yet delivered. [`Client::group_lag`] counts from the
+    /// committed offsets instead.
     ///
     /// # Errors
-    /// When no answer comes in time.
+    /// Returns an error if a request times out.
     pub async fn lag(&self) -> Result<Vec<PartitionLag>, ClientError> {
         let place = |(topic, partition): (Arc<str>, _)| {
             let offset = self.position(&topic, partition)?.offset;

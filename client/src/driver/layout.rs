@@ -1,4 +1,4 @@
-//! Where partitions are, and what changes that.
+//! Requests that query and change partition placement.
 
 use ringmain_wire::native::layout::{
     DecommissionRequest, LayoutRequest, LayoutResponse, ReassignRequest, RecoverRequest, RecoverResponse,
@@ -8,10 +8,10 @@ use super::Client;
 use crate::core::Inquiry;
 use crate::error::ClientError;
 
-/// Every method waits for at most the client's request timeout, and asking twice does the same as asking once. A broker of a release in which
-/// nothing moves refuses them with [`ErrorCode::UnsupportedVersion`](crate::ErrorCode::UnsupportedVersion).
+/// Every method is idempotent and waits for at most the client's request timeout. A broker that predates partition moves rejects them with
+/// [`ErrorCode::UnsupportedVersion`](crate::ErrorCode::UnsupportedVersion).
 impl Client {
-    /// The members of the cluster and the partitions that are moving; `with_topics` also where all others are.
+    /// Returns the cluster's members and the moves in progress. With `with_topics`, also returns the placement of all other partitions.
     ///
     /// # Errors
     /// As above.
@@ -19,7 +19,7 @@ impl Client {
         self.inquire(Inquiry::Layout(LayoutRequest { with_topics })).await
     }
 
-    /// Begins to move partitions, or takes moves back. [`layout`](Self::layout) tells when they are over.
+    /// Starts or cancels partition moves. [`layout`](Self::layout) shows when they have finished.
     ///
     /// # Errors
     /// As above.
@@ -27,7 +27,7 @@ impl Client {
         self.inquire(Inquiry::Reassign(request)).await
     }
 
-    /// Begins to move everything away from a node, which is then no member any more.
+    /// Starts moving all replicas off a node, which then leaves the cluster.
     ///
     /// # Errors
     /// As above.
@@ -35,7 +35,8 @@ impl Client {
         self.inquire(Inquiry::Decommission(request)).await
     }
 
-    /// What has no leader. With the id of the cluster, that goes on with the copies that are left, and what only lost disks had is gone.
+    /// Lists the partitions without a leader. If `cluster_id` is given, they continue with the remaining replicas, and data that only the
+    /// lost disks had is gone.
     ///
     /// # Errors
     /// As above.

@@ -1,4 +1,4 @@
-//! What a client has done, on request or regularly.
+//! Provides a client's metrics on demand or periodically.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use super::{Client, Phase};
 use crate::core::ClientMetrics;
 
 impl Client {
-    /// What the client has done so far, and what it holds now.
+    /// Returns a snapshot of the client's counters and gauges.
     pub fn metrics(&self) -> ClientMetrics {
         self.shared().lock().core.metrics()
     }

@@ -1,7 +1,6 @@
-//! The client under tokio: carries out the core's effects, and gives its outcomes to futures.
+//! The tokio driver of the client: performs the core's effects and delivers its outcomes to futures.
 //!
-//! Every future here is cancel-safe: a dropped one has either done its step or not begun it. Handles are
-//! `Clone + Send`.
+//! Every future here is cancel-safe: a dropped future has either completed its step or not started it. Handles are `Clone + Send`.
 
 mod admin;
 mod carrier;
@@ -59,32 +58,32 @@ use self::clock::WallClock;
 use self::group::Attendance;
 use self::receipt::Receipts;
 
-/// The port that `ringmain serve` listens on for clients unless told otherwise.
+/// The default port on which `ringmain serve` listens for clients.
 pub const PORT_DEFAULT: u16 = 7092;
 
-/// A client of one cluster. Cheap to clone; the last clone, with its producers and consumers, ends the connections.
+/// A client of one cluster. Cheap to clone. The connections close when the last clone and all its producers and consumers are dropped.
 #[derive(Clone, Debug)]
 pub struct Client {
     lifetime: Arc<Lifetime>,
-    /// How long this handle asks about groups again that nobody can answer for.
+    /// How long this handle retries group requests while no coordinator is available.
     group_patience: Duration,
     tracer: spans::Tracer,
 }
 
 impl Client {
-    /// Connects to the first of `brokers` (`HOST[:PORT]`, separated by commas) that answers, and later to those that lead what is
-    /// written and read.
+    /// Connects to the first of `brokers` (`HOST[:PORT]`, separated by commas) that responds, and later to the leaders of the partitions in
+    /// use.
     ///
-    /// Must be called within a tokio runtime, which carries the connections from then on.
+    /// Must be called within a tokio runtime, which drives the connections from then on.
     ///
     /// # Errors
-    /// [`ClientError::Connect`] as soon as none of the addresses can be reached; later losses of the connection are
-    /// retried instead, for as long as each call allows.
+    /// [`ClientError::Connect`] as soon as none of the addresses can be reached. Connections lost later are retried instead, for as long as
+    /// each call allows.
     pub async fn connect(brokers: &str, config: ClientConfig) -> Result<Self, ClientError> {
         Self::connect_with(brokers, config, Security::default()).await
     }
 
-    /// The same with protected connections: to these brokers, and to all others that are found through them.
+    /// Like `connect`, but secures the connections to these brokers and to all others discovered through them.
     ///
     /// ```no_run
     /// # use ringmain_client::{Client, ClientConfig, ClientError, Tls};
@@ -157,33 +156,33 @@ impl Client {
         Ok(client)
     }
 
-    /// The same client, which sends everything to the node that it is connected to, and reads the copies that this one has. Without
-    /// that it connects to the leaders of partitions itself: no use where only one node can be reached.
+    /// Makes the client send everything to the node that it is connected to, and read from that node's replicas. By default it connects
+    /// directly to partition leaders, which is pointless if only one node is reachable.
     #[must_use]
     pub fn through_one_node(self) -> Self {
         self.shared().command(|state, _| state.core.keep_to_one_node());
         self
     }
 
-    /// The same client, whose producers, those of its clones too, refuse records at once with [`ClientError::CircuitOpen`] after
-    /// failures in a row. Without that each record waits for as long as it may. Transactions are not affected.
+    /// Enables a circuit breaker: after consecutive failures, the producers of this client and its clones reject records immediately with
+    /// [`ClientError::CircuitOpen`]. By default each record waits for its full timeout. Transactions are not affected.
     #[must_use]
     pub fn with_circuit_breaker(self, breaker: crate::CircuitBreaker) -> Self {
         self.shared().command(|state, _| state.core.set_circuit_breaker(breaker));
         self
     }
 
-    /// The same client, whose questions about consumer groups and transactions fail after `patience` where no coordinator can answer
-    /// them. Without that they are asked again until the request times out (30 s by default), in case another node takes over.
+    /// Makes group and transaction requests fail after `patience` if no coordinator is available. By default they are retried until the
+    /// request times out (30 s by default), in case another node takes over.
     #[must_use]
     pub fn with_group_patience(self, patience: Duration) -> Self {
         Self { group_patience: patience, ..self }
     }
 
-    /// Asks a question and waits for its answer for at most `timeout`.
+    /// Sends a request and waits up to `timeout` for its response.
     ///
     /// # Errors
-    /// What the broker answered, or [`ClientError::TimedOut`]. Dropping the future does not take back what was sent.
+    /// Returns the broker's error, or [`ClientError::TimedOut`]. Dropping the future does not undo a request that was sent.
     pub async fn ask(&self, request: Request, timeout: Duration) -> Result<Answer, ClientError> {
         self.ask_by(|core, now| core.ask(now, request, timeout)).await
     }
@@ -210,7 +209,7 @@ impl Client {
     }
 }
 
-/// Takes a question back when nobody waits for it any more.
+/// Discards a request when its caller stops waiting.
 struct Forget<'a> {
     shared: &'a Shared,
     id: RequestId,
@@ -229,21 +228,21 @@ impl Drop for Forget<'_> {
     }
 }
 
-/// What all handles of a client have in common with the task that carries its effects.
+/// The state shared by all handles of a client and the task that performs its effects.
 #[derive(Debug)]
 struct Shared {
     state: Mutex<State>,
-    /// Wakes the carrier: a command was given or something arrived.
+    /// Wakes the driver task after a command or received data.
     work: Notify,
-    /// Wakes whoever waits for an outcome.
+    /// Wakes callers that are waiting for an outcome.
     changed: Notify,
-    /// Wakes whoever waits for room in a producer's buffer.
+    /// Wakes callers that are waiting for space in a producer's buffer.
     room: Notify,
     epoch: Instant,
     request_timeout: Duration,
-    /// What encrypts every connection.
+    /// The TLS settings of all connections.
     tls: Option<Tls>,
-    /// Who hears when the broker refuses to serve whom the connections speak for.
+    /// Notified when the broker rejects the identity that the connections use.
     turned_away: Option<watch::Sender<bool>>,
 }
 
@@ -273,12 +272,12 @@ impl Shared {
         self.state.lock().expect("nothing panics while it holds the lock, unless a bug already has")
     }
 
-    /// Time as the core counts it; the driver's only clock.
+    /// Returns the current time on the core's scale. This is the driver's only clock.
     fn now(&self) -> Duration {
         Instant::now() - self.epoch
     }
 
-    /// Gives the core a command or an event, and lets the carrier do what follows.
+    /// Passes a command or event to the core and wakes the driver task.
     fn command<T>(&self, command: impl FnOnce(&mut State, Duration) -> T) -> T {
         let now = self.now();
         let outcome = command(&mut self.lock(), now);
@@ -286,9 +285,9 @@ impl Shared {
         outcome
     }
 
-    /// Nothing is carried any more: whoever waits for an outcome hears of it.
+    /// Shuts the client down and notifies all callers that are waiting for an outcome.
     fn close(&self) {
-        // Otherwise a bug has struck, and this is part of the clearing up.
+        // A poisoned lock means that a bug caused a panic, and this is part of the cleanup.
         if let Ok(mut state) = self.state.lock() {
             let State { core, phase, answers, ends, inquiries, group_answers, receipts, .. } = &mut *state;
             *phase = Phase::Closed;
@@ -304,17 +303,17 @@ impl Shared {
         self.room.notify_waiters();
     }
 
-    /// Waits until `look` finds what it looks for; it is asked again after every change.
+    /// Waits until `look` returns a value, calling it again after every change.
     async fn wait_for<T>(&self, look: impl FnMut(&mut State) -> Option<T>) -> T {
         self.wait_on(&self.changed, look).await
     }
 
-    /// The same, but it is asked again when `bell` rings.
+    /// Like `wait_for`, but calls `look` again whenever `bell` is notified.
     async fn wait_on<T>(&self, bell: &Notify, mut look: impl FnMut(&mut State) -> Option<T>) -> T {
         loop {
             let changed = bell.notified();
             tokio::pin!(changed);
-            // Before looking, so that a change in between is not missed.
+            // Register before checking, so that a change in between is not missed.
             changed.as_mut().enable();
             {
                 let mut state = self.lock();
@@ -331,7 +330,7 @@ impl Shared {
 }
 
 impl State {
-    /// Gives outcomes to those who wait for them.
+    /// Delivers outcomes to the callers that are waiting for them.
     fn hand_out(&mut self) {
         while let Some(event) = self.core.poll_event() {
             match event {
@@ -343,7 +342,7 @@ impl State {
                 }
                 Event::Answered { request, outcome } => {
                     if let Some(waiting) = self.answers.remove(&request) {
-                        // Gone meanwhile: then nobody wants to know.
+                        // A dropped receiver means that the caller no longer needs the outcome.
                         drop(waiting.send(outcome));
                     }
                 }
@@ -386,7 +385,7 @@ impl State {
     }
 }
 
-/// Ends the carrier when the last handle is gone.
+/// Stops the driver task when the last handle is dropped.
 #[derive(Debug)]
 struct Lifetime {
     shared: Arc<Shared>,
@@ -398,13 +397,13 @@ impl Drop for Lifetime {
     }
 }
 
-/// Time since 1970, for records that have no time of their own.
+/// Returns the time since 1970, for records without their own timestamp.
 #[expect(clippy::disallowed_methods, reason = "the driver's wall clock; the core is told the time")]
 fn since_epoch() -> Duration {
     std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default()
 }
 
-/// Bytes that nobody can guess.
+/// Returns cryptographically secure random bytes.
 fn secret() -> Result<[u8; 32], ClientError> {
     let mut secret = [0; 32];
     let drawn = SystemRandom::new().fill(&mut secret);
@@ -413,7 +412,7 @@ fn secret() -> Result<[u8; 32], ClientError> {
     drawn.map(|()| secret).map_err(environment)
 }
 
-/// A seed that differs between clients: the hash keys that the standard library draws from the operating system.
+/// Returns a seed that differs between clients, derived from the standard library's random hash keys.
 fn seed() -> u64 {
     std::hash::RandomState::new().build_hasher().finish()
 }

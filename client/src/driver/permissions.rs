@@ -1,4 +1,4 @@
-//! Who may do what.
+//! Requests that change and list ACLs.
 
 use ringmain_wire::native::permissions::{AclsResponse, AlterAclsRequest};
 
@@ -6,10 +6,10 @@ use super::Client;
 use crate::core::Inquiry;
 use crate::error::ClientError;
 
-/// Every method waits for at most the client's request timeout. A broker of a release without permissions refuses them with
+/// Every method waits for at most the client's request timeout. A broker that predates ACLs rejects them with
 /// [`ErrorCode::UnsupportedVersion`](crate::ErrorCode::UnsupportedVersion).
 impl Client {
-    /// Changes permissions, all of them at once. Asking twice does the same as asking once.
+    /// Changes ACLs atomically. The request is idempotent.
     ///
     /// # Errors
     /// As above.
@@ -17,7 +17,7 @@ impl Client {
         self.inquire(Inquiry::AlterAcls(request)).await
     }
 
-    /// All permissions, and what the node does with them.
+    /// Returns all ACLs and how the node enforces them.
     ///
     /// # Errors
     /// As above.

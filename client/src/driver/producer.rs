@@ -17,11 +17,11 @@ use crate::core::{
 use crate::error::ClientError;
 use crate::progress::{METADATA, ROOM};
 
-/// Sends records. Cheap to clone; clones share buffer, order and producer id, and the failure that a flush tells: the
-/// first of them to flush hears of it. Where that matters, keep the futures of [`Producer::send`], or a producer each.
+/// Sends records. Cheap to clone; clones share the buffer, ordering, producer ID and flush errors: only the first clone to flush gets a
+/// failure. If that matters, keep the futures from [`Producer::send`] or use separate producers.
 ///
-/// Dropping the last clone without [`Producer::flush`] or [`Producer::close`] abandons what has no outcome yet, and says
-/// how many those were: in the log, or on stderr where the program has none.
+/// Dropping the last clone without [`Producer::flush`] or [`Producer::close`] abandons the records that have no outcome yet. Their number
+/// is logged, or written to stderr if the program has no log.
 #[derive(Clone, Debug)]
 pub struct Producer {
     handle: Arc<Handle>,
@@ -40,8 +40,8 @@ impl Client {
         self.open(config, ClientCore::open_producer)
     }
 
-    /// Opens a producer that sends the records of an earlier one again, each stored once:
-    /// [`ClientCore::resume_producer`] says what has to be the same.
+    /// Opens a producer that resends the records of an earlier one, storing each once. See [`ClientCore::resume_producer`] for what must be
+    /// the same.
     pub fn resume_producer(&self, config: ProducerConfig, identity: ProducerIdentity) -> Producer {
         self.open(config, |core, config| core.resume_producer(config, identity))
     }
@@ -62,10 +62,10 @@ impl Client {
 }
 
 impl Producer {
-    /// Who it is to the broker; waits until the broker has said so.
+    /// Returns the producer's ID and epoch, waiting until the broker has assigned them.
     ///
     /// # Errors
-    /// When that takes longer than a record may wait for its outcome, as for ever with a producer that is not idempotent.
+    /// Returns an error if that takes longer than the delivery timeout, which is always the case for a producer that is not idempotent.
     pub async fn identity(&self) -> Result<ProducerIdentity, ClientError> {
         let known = self.shared().wait_for(|state| match state.phase {
             Phase::Closed => Some(Err(ClientError::Closed)),
@@ -75,8 +75,8 @@ impl Producer {
         tokio::time::timeout(self.handle.delivery_timeout, known).await.unwrap_or_else(|_| Err(timed_out()))
     }
 
-    /// Takes a record into the buffer, waiting while there is no room. Whether it was stored is told by
-    /// [`Producer::flush`] and [`Producer::close`]: a program that ends without either may lose it.
+    /// Appends a record to the buffer, waiting while it is full. [`Producer::flush`] and [`Producer::close`] report whether it was stored;
+    /// a program that exits without calling either may lose it.
     ///
     /// # Errors
     /// Those of [`Producer::send`].
@@ -84,14 +84,15 @@ impl Producer {
         self.take_in_span(topic, record, |_, _| ()).await
     }
 
-    /// Takes a record into the buffer, waiting while there is no room, and returns the future of its outcome.
+    /// Appends a record to the buffer, waiting while it is full, and returns a future for its outcome.
     ///
-    /// Records of one partition are stored in the order in which they were taken. Those who wait for room do not queue:
-    /// a large record may wait for as long as others keep the buffer full of small ones.
+    /// Records of one partition are stored in the order in which they were accepted. Callers that wait for space are not queued: a large
+    /// record may wait for as long as other callers keep the buffer full of small ones.
     ///
     /// # Errors
-    /// When the record cannot be produced, or there was no room or no topic within the delivery timeout. It was not taken then, and is
-    /// not stored. Of an error of its future, [`ClientError::may_have_happened`] says that.
+    /// Returns an error if the record cannot be produced, or if buffer space or the topic did not become available within the delivery
+    /// timeout. The record is then not stored. For an error from the returned future, [`ClientError::may_have_happened`] indicates whether
+    /// it may be.
     pub async fn send(
         &self,
         topic: &str,
@@ -100,25 +101,24 @@ impl Producer {
         self.take_in_span(topic, record, |state, taken| self.receipt(state, taken)).await
     }
 
-    /// Takes a record into the buffer if that is possible at once.
+    /// Appends a record to the buffer if that is possible without waiting.
     ///
     /// # Errors
-    /// [`AppendError::Full`] and [`AppendError::AwaitingMetadata`] pass; see [`Producer::send`], which waits.
+    /// [`AppendError::Full`] and [`AppendError::AwaitingMetadata`] are temporary; see [`Producer::send`], which waits.
     pub fn try_send(&self, topic: &str, record: &ProduceRecord<'_>) -> Result<PendingDelivery, AppendError> {
         self.try_take_in_span(topic, record, |state, taken| self.receipt(state, taken))
     }
 
-    /// [`Producer::try_send`] for whoever does not ask what became of the record.
+    /// Like [`Producer::try_send`], for callers that do not need the record's outcome.
     pub(crate) fn try_post(&self, topic: &str, record: &ProduceRecord<'_>) -> Result<(), AppendError> {
         self.try_take(topic, record, |_, _| ())
     }
 
-    /// Sends everything taken so far without lingering, and waits until all of it has its outcome.
+    /// Sends all accepted records without lingering, and waits until each has an outcome.
     ///
     /// # Errors
-    /// The first failure of a record that nobody was told of yet, by its future or by a flush of any clone. A future tells its own
-    /// in any case.
-    /// [`ClientError::Closed`] when the client has ended.
+    /// Returns the first record failure not yet reported by its future or by a flush of any clone. A future always reports its own failure.
+    /// Returns [`ClientError::Closed`] if the client is closed.
     pub async fn flush(&self) -> Result<(), ClientError> {
         let (key, shared) = (self.handle.key, self.shared());
         let mark = shared.command(|state, _| {
@@ -130,7 +130,7 @@ impl Producer {
                 if matches!(state.phase, Phase::Closed) {
                     return Some(Err(ClientError::Closed));
                 }
-                // Outcomes that the core knows are told before this returns.
+                // Deliver the outcomes that the core already has before returning.
                 state.hand_out();
                 let failure = || state.receipts.get_mut(&key).and_then(Receipts::take_failure);
                 state.core.is_flushed(key, mark).then(failure).map(|failure| failure.map_or(Ok(()), Err))
@@ -138,7 +138,7 @@ impl Producer {
             .await
     }
 
-    /// Takes no more records, from clones neither, and waits until all that were taken have their outcome.
+    /// Stops accepting records, including from clones, and waits until all accepted records have an outcome.
     ///
     /// # Errors
     /// Those of [`Producer::flush`].
@@ -147,14 +147,14 @@ impl Producer {
         self.flush().await
     }
 
-    /// Takes a record, waiting while there is no room; `then` looks at it before anything can have become of it.
+    /// Appends a record, waiting while the buffer is full. `then` runs before the record can have an outcome.
     async fn take<T>(
         &self,
         topic: &str,
         record: &ProduceRecord<'_>,
         then: impl Fn(&mut State, Taken) -> T,
     ) -> Result<T, ClientError> {
-        // Appending never waits while there is room: without this a busy loop would keep the carrier from its turn.
+        // Appending never waits while there is space, so without this a busy loop would starve the driver task.
         tokio::task::coop::consume_budget().await;
         let mut is_full = match self.try_take(topic, record, &then) {
             Ok(taken) => return Ok(taken),
@@ -206,7 +206,7 @@ impl Producer {
                 then(&mut state, taken)
             })
         };
-        // Most records join a batch: waking the carrier for each would cost more than the record.
+        // Most records just join a batch, and waking the driver task for each would cost more than the record.
         if is_due {
             shared.work.notify_one();
         }
@@ -241,13 +241,13 @@ impl Producer {
     }
 }
 
-/// A record that was taken into the buffer.
+/// A record that was appended to the buffer.
 struct Taken {
     appended: Appended,
     timestamp: TimestampMs,
 }
 
-/// Batches are told apart by their serial, and records within by their place.
+/// No tag is needed: batches are identified by their serial, and records by their index in the batch.
 const UNTAGGED: RecordTag = RecordTag(0);
 
 impl Drop for Handle {

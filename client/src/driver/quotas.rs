@@ -1,4 +1,4 @@
-//! How much users, clients and addresses may take of each node.
+//! Requests for the per-node quotas of users, clients and addresses.
 
 use ringmain_wire::native::quotas::{QuotaEntry, QuotasResponse};
 
@@ -6,10 +6,10 @@ use super::Client;
 use crate::core::Inquiry;
 use crate::error::ClientError;
 
-/// Every method waits for at most the client's request timeout. A broker of a release without quotas refuses them with
+/// Every method waits for at most the client's request timeout. A broker that predates quotas rejects them with
 /// [`ErrorCode::UnsupportedVersion`](crate::ErrorCode::UnsupportedVersion).
 impl Client {
-    /// Changes the quotas that the request names, all of them at once. Asking twice does the same as asking once.
+    /// Changes the quotas in the request atomically. The request is idempotent.
     ///
     /// # Errors
     /// As above.
@@ -17,7 +17,7 @@ impl Client {
         self.inquire(Inquiry::AlterQuota(request)).await
     }
 
-    /// All quotas.
+    /// Returns all quotas.
     ///
     /// # Errors
     /// As above.

@@ -1,4 +1,4 @@
-//! Reading from one time or offset to another.
+//! Reads a range between two times or offsets.
 
 use std::ops::Range;
 
@@ -8,15 +8,14 @@ use super::{Consumer, Start};
 use crate::error::ClientError;
 
 impl Consumer {
-    /// Reads all partitions that a topic has now from `range.start` on, up to `range.end` and without the record there. Returns the
-    /// offsets by partition.
+    /// Reads all current partitions of a topic from `range.start` up to, but not including, `range.end`. Returns the offsets by partition.
     ///
-    /// When all that this consumer reads has come to its end, [`Consumer::records`] ends, and [`Consumer::next`] gives
-    /// [`ClientError::EndOfRange`]. [`Consumer::seek`] keeps the end of a partition, [`Consumer::assign`] takes it away.
+    /// Once all partitions of this consumer have reached their end, [`Consumer::records`] ends and [`Consumer::next`] returns
+    /// [`ClientError::EndOfRange`]. [`Consumer::seek`] keeps a partition's end; [`Consumer::assign`] clears it.
     ///
-    /// A range never waits for new records: it ends where the partition ends now at the latest, which is before an open transaction.
-    /// A time stands for the offset of the first record that is not older. So where timestamps are out of order, records outside the
-    /// times may be in the range, and records within them behind it.
+    /// A range never waits for new records: it ends no later than the partition's current end, which is before any open transaction. A time
+    /// resolves to the offset of the first record that is not older. If timestamps are out of order, the range may therefore include
+    /// records outside the times, and records within them may lie after it.
     ///
     /// ```no_run
     /// # use ringmain_client::*;
@@ -31,7 +30,7 @@ impl Consumer {
     /// ```
     ///
     /// # Errors
-    /// When the topic does not exist, or no answer comes in time; nothing has been assigned then.
+    /// Returns an error if the topic does not exist or a request times out. Nothing is assigned in that case.
     pub async fn assign_range(
         &self,
         topic: &str,
@@ -41,7 +40,7 @@ impl Consumer {
         let known = client.refreshed_topic(topic).await?;
         let mut ranges = Vec::with_capacity(known.partitions() as usize);
         for index in (0..known.partitions()).map(PartitionIndex) {
-            // The end first: what is stored between the two answers would else be in a range that begins in the future.
+            // Resolve the end first. Otherwise a range that starts in the future would include records stored between the two lookups.
             let end = match range.end {
                 Start::Offset(end) => end.min(client.offset_of(topic, index, Start::End).await?),
                 end => client.offset_of(topic, index, end).await?,

@@ -1,4 +1,4 @@
-//! What became of a batch, for the futures of its records: one allocation a batch, none a record.
+//! Delivers a batch's outcome to the futures of its records, with one allocation per batch and none per record.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -18,23 +18,23 @@ pub struct Delivered {
     pub partition: PartitionIndex,
     /// Its offset; `None` with acks=0, or for a duplicate so old that the broker no longer knows.
     pub offset: Option<Offset>,
-    /// The timestamp it was sent with; readers get another where the topic has its records' time from the broker
+    /// The timestamp it was sent with. Readers see a different one if the broker assigns the topic's timestamps
     /// (`message.timestamp.type=LogAppendTime`).
     pub timestamp: TimestampMs,
-    /// An earlier attempt had stored it; its answer was lost.
+    /// Whether an earlier attempt, whose response was lost, had already stored the record.
     pub duplicate: bool,
 }
 
-/// A record on its way: the future of its outcome. Dropping it does not take the record back.
+/// A future for the outcome of a record. Dropping it does not cancel the record.
 #[derive(Debug)]
 pub struct PendingDelivery {
     receipt: Arc<Receipt>,
-    /// Its place in the batch.
+    /// The record's index in the batch.
     place: u32,
     timestamp: TimestampMs,
-    /// Its place among those who wait for the receipt, once it does.
+    /// The index of this future's waker in the receipt, once it is registered.
     waiting_at: Option<usize>,
-    /// It has given its failure to somebody.
+    /// Whether this future has reported its failure.
     has_told: bool,
 }
 
@@ -48,25 +48,25 @@ struct Receipt {
 struct ReceiptState {
     outcome: Option<Result<(PartitionIndex, Stored), ClientError>>,
     waiting: Vec<Waker>,
-    /// Records that have failed, and whose futures have not told that.
+    /// The number of failed records whose futures have not reported the failure.
     untold: usize,
 }
 
-/// The receipts of one producer's batches that have no outcome yet, where someone holds the future of a record.
+/// The receipts of one producer's incomplete batches for which the caller holds a record's future.
 #[derive(Debug, Default)]
 pub(super) struct Receipts {
     batches: BTreeMap<BatchSerial, Arc<Receipt>>,
-    /// Batches that have failed since the last flush, the oldest first; without some that a flush would never tell of.
+    /// Batches that failed since the last flush, oldest first. Some that a flush would never report are pruned.
     failed: Vec<Arc<Receipt>>,
-    /// How many of them were left by the last weeding.
+    /// The length of `failed` after the last pruning.
     failed_kept: usize,
-    /// Records that failed since then, and nobody waited for: they were posted.
+    /// The number of posted records, which have no future, that failed since the last flush.
     lost: usize,
     pub(super) spans: super::spans::OpenSpans,
 }
 
 impl PendingDelivery {
-    /// The outcome if it is known already.
+    /// Returns the outcome if it is already known.
     pub fn try_take(&mut self) -> Option<Result<Delivered, ClientError>> {
         self.take_or_wait(None)
     }
@@ -112,13 +112,13 @@ impl Receipt {
 }
 
 impl Receipts {
-    /// The future of a record that was just taken.
+    /// Returns the future for a record that was just appended.
     pub(super) fn wait(&mut self, appended: Appended, timestamp: TimestampMs) -> PendingDelivery {
         let receipt = Arc::clone(self.batches.entry(appended.batch).or_default());
         PendingDelivery { receipt, place: appended.place, timestamp, waiting_at: None, has_told: false }
     }
 
-    /// Tells the outcome of a batch to all who wait for it.
+    /// Delivers the outcome of a batch to all its futures.
     pub(super) fn deliver(&mut self, delivery: Delivery) {
         self.spans.end(&delivery);
         let untold = if delivery.outcome.is_err() { delivery.records.len() } else { 0 };
@@ -142,11 +142,12 @@ impl Receipts {
         }
     }
 
-    /// Keeps no more of them than about twice as many as the program holds futures of.
+    /// Keeps a failed batch, pruning the list to about twice the number for which the program holds futures.
     fn keep_failed(&mut self, receipt: Arc<Receipt>) {
         self.failed.push(receipt);
         if self.failed.len() > 2 * self.failed_kept {
-            // Without a future it stays untold, and a flush does not look behind it. The count first: a future tells before it goes.
+            // A failure without a future stays unreported, so a flush never looks past it. Read the count first: a future reports before it
+            // is dropped.
             let mut is_final = false;
             self.failed.retain(|receipt| {
                 let has_no_future = Arc::strong_count(receipt) == 1;
@@ -158,7 +159,7 @@ impl Receipts {
         }
     }
 
-    /// The first failure since the last call that no future has told.
+    /// Takes the first failure since the last call that no future has reported.
     pub(super) fn take_failure(&mut self) -> Option<ClientError> {
         (self.lost, self.failed_kept) = (0, 0);
         std::mem::take(&mut self.failed).into_iter().find_map(|receipt| {
@@ -167,7 +168,7 @@ impl Receipts {
         })
     }
 
-    /// How many posted records failed since then, and why the first one did.
+    /// Takes the number of posted records that failed since the last flush, and the first error.
     pub(super) fn take_lost(&mut self) -> Option<(usize, ClientError)> {
         let lost = self.lost;
         self.take_failure().filter(|_| lost > 0).map(|failure| (lost, failure))

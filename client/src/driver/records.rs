@@ -1,4 +1,4 @@
-//! Records one by one, as a stream.
+//! A stream of individual records.
 
 use std::fmt;
 use std::future::Future;
@@ -13,39 +13,39 @@ use crate::error::ClientError;
 
 type Waiting = Pin<Box<dyn Future<Output = Result<Result<Record, ClientError>, ClientError>> + Send>>;
 
-/// The records of a consumer, one by one: a [`Stream`], and [`Records::next`] for those who have no use for one.
+/// A consumer's records, one at a time. Use it as a [`Stream`], or call [`Records::next`].
 ///
-/// An error is a partition that is read no further; the others go on. It ends when the client does, or the consumer's
-/// [range](Consumer::assign_range).
+/// An error means that one partition is no longer read; the others continue. The stream ends when the client is closed or the consumer's
+/// [range](Consumer::assign_range) ends.
 pub struct Records {
     consumer: Consumer,
     waiting: Option<Waiting>,
 }
 
 impl Consumer {
-    /// The records one by one; [`Consumer::next`] gives them a batch at a time, which costs less.
+    /// Returns a stream of individual records. [`Consumer::next`] returns a batch at a time, which is cheaper.
     pub fn records(&self) -> Records {
         Records { consumer: self.clone(), waiting: None }
     }
 }
 
 impl Records {
-    /// The next record. Cancel-safe.
+    /// Returns the next record. Cancel-safe.
     ///
     /// # Errors
-    /// Why a partition is read no further.
+    /// Returns the error that stopped the reading of a partition.
     pub async fn next(&mut self) -> Option<Result<Record, ClientError>> {
         std::future::poll_fn(|context| self.poll_record(context)).await
     }
 
-    /// The next record, if it is there already.
+    /// Returns the next record if it is already available.
     pub(crate) fn try_next(&mut self) -> Option<Result<Record, ClientError>> {
-        // The end is told by `next`.
+        // The end of the stream is reported by `next`.
         self.consumer.try_next_record()?.ok()
     }
 
     fn poll_record(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Record, ClientError>>> {
-        // Without this a busy loop would keep the carrier from its turn.
+        // Without this, a busy loop would starve the driver task.
         ready!(pin!(tokio::task::coop::consume_budget()).poll(context));
         if self.waiting.is_none()
             && let Some(record) = self.consumer.try_next_record()

@@ -1,4 +1,4 @@
-//! The spans of records that are sent: one of `tracing` where a subscriber wants it, one of OpenTelemetry where the client has a tracer.
+//! Spans for sent records: a `tracing` span if a subscriber enables it, and an OpenTelemetry span if the client has a tracer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,13 +13,13 @@ use super::telemetry::ProduceSpan;
 use crate::core::{Appended, BatchSerial, Delivery, ProduceRecord};
 use crate::error::ClientError;
 
-/// Whose spans they are, for filters.
+/// The target of the spans, for filters.
 const TARGET: &str = "ringmain_client";
 
-/// Headers as a record has them.
+/// The headers of a record.
 pub(super) type Headers<'a> = Vec<(&'a [u8], Option<&'a [u8]>)>;
 
-/// What records the spans of a client.
+/// The tracer that records a client's spans.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Tracer {
     #[cfg(feature = "opentelemetry")]
@@ -35,7 +35,7 @@ pub(super) struct SendSpan {
 }
 
 impl Client {
-    /// Whether anybody wants spans of the records that it sends.
+    /// Returns whether spans are enabled for the records that this client sends.
     pub(super) fn has_spans(&self) -> bool {
         self.tracer.is_set() || tracing::span_enabled!(target: TARGET, Level::DEBUG)
     }
@@ -51,7 +51,7 @@ impl Tracer {
 }
 
 impl SendSpan {
-    /// Begins them as children of what the caller is in.
+    /// Starts the spans as children of the caller's current span.
     #[cfg_attr(
         not(feature = "opentelemetry"),
         expect(unused_variables, reason = "only OpenTelemetry looks at them")
@@ -68,7 +68,7 @@ impl SendSpan {
         }
     }
 
-    /// The headers that the record is to be sent with.
+    /// Returns the headers to send the record with.
     pub(super) fn headers<'a>(&'a self, record: &ProduceRecord<'a>) -> Headers<'a> {
         #[cfg(feature = "opentelemetry")]
         if let Some(span) = &self.telemetry {
@@ -77,12 +77,12 @@ impl SendSpan {
         record.headers.to_vec()
     }
 
-    /// The record was not taken, or not stored.
+    /// Records that the record was not accepted or not stored.
     pub(super) fn fail(&self, error: &ClientError) {
         self.fail_with(error.code().name(), &error.to_string());
     }
 
-    /// The same, for a reason of that kind.
+    /// Records a failure with the given kind and message.
     #[cfg_attr(
         not(feature = "opentelemetry"),
         expect(unused_variables, reason = "only OpenTelemetry tells the kind")
@@ -100,19 +100,19 @@ impl SendSpan {
     }
 }
 
-/// The spans of one producer's records that have no outcome yet, with their places in their batches. Its buffer bounds them.
+/// The spans of one producer's records that have no outcome yet, with each record's index in its batch. Bounded by the producer's buffer.
 #[derive(Debug, Default)]
 pub(super) struct OpenSpans {
     batches: BTreeMap<BatchSerial, Vec<(u32, Arc<SendSpan>)>>,
 }
 
 impl OpenSpans {
-    /// Keeps that of a record that was just taken.
+    /// Keeps the span of a record that was just appended.
     pub(super) fn keep(&mut self, appended: Appended, span: &Arc<SendSpan>) {
         self.batches.entry(appended.batch).or_default().push((appended.place, Arc::clone(span)));
     }
 
-    /// Ends those of a batch.
+    /// Ends the spans of a batch.
     pub(super) fn end(&mut self, delivery: &Delivery) {
         for (place, span) in self.batches.remove(&delivery.batch).into_iter().flatten() {
             match &delivery.outcome {

@@ -1,6 +1,7 @@
-//! OpenTelemetry: W3C context into the headers of records and out again, and the spans `kafka.produce` and `kafka.consume`.
+//! OpenTelemetry support: injects W3C context into record headers and extracts it, and creates the spans `kafka.produce` and
+//! `kafka.consume`.
 //!
-//! Attributes have the names of OpenTelemetry's conventions for messaging, and beside them the former ones that dashboards still ask for.
+//! Attributes use the names of OpenTelemetry's messaging conventions, plus the older names that dashboards still query.
 
 use std::sync::Arc;
 
@@ -20,13 +21,13 @@ use crate::core::{ProduceRecord, Record};
 const TRACESTATE: &str = "tracestate";
 
 impl Client {
-    /// The same client; its producers, transactional ones too, give each record a span `kafka.produce` and send its context in the
-    /// headers `traceparent` and `tracestate`. The global propagator may add further ones, such as `baggage`. Headers of these names
-    /// that the record has are replaced.
+    /// Sets a tracer. The client's producers, including transactional ones, create a `kafka.produce` span for each record and send its
+    /// context in the headers `traceparent` and `tracestate`. The global propagator may add others, such as `baggage`. Existing headers
+    /// with these names are replaced.
     ///
-    /// The span is a child of the [current context](Context::current); where that has no span, of the one in the record's own headers.
-    /// It ends with the record's outcome, in a transaction when the record is in the buffer. It ends while the client is locked: let the
-    /// tracer export in batches, on a thread of its own.
+    /// The span is a child of the [current context](Context::current) or, if that has no span, of the context in the record's own headers.
+    /// It ends with the record's outcome or, in a transaction, when the record is buffered. It ends while the client is locked, so
+    /// configure the tracer to export in batches on its own thread.
     #[must_use]
     pub fn with_tracer<T>(mut self, tracer: T) -> Self
     where
@@ -39,13 +40,14 @@ impl Client {
 }
 
 impl Record {
-    /// The context that its producer has sent in the headers: W3C's, and what the global propagator knows. Empty if there is none.
+    /// Returns the context that the producer sent in the headers: W3C's and whatever the global propagator extracts. Empty if there is
+    /// none.
     pub fn trace_context(&self) -> Context {
         Read(self.headers.iter().map(|(name, value)| (&name[..], value.as_deref()))).over(&Context::new())
     }
 
-    /// Begins the span `kafka.consume` for the work on it, as a child of [its context](Record::trace_context); `group` is the consumer
-    /// group that has read it. The span ends when the last clone of the result is dropped. The record stays as it is.
+    /// Starts a `kafka.consume` span for processing this record, as a child of [its context](Record::trace_context). `group` is the
+    /// consumer group that read it. The span ends when the last clone of the result is dropped. The record is not modified.
     pub fn consume_span<T>(&self, tracer: &T, group: Option<&str>) -> Context
     where
         T: Tracer,
@@ -75,7 +77,7 @@ impl ProduceSpan {
     pub(super) fn begin(tracer: &BoxedTracer, topic: &str, record: &ProduceRecord<'_>) -> Self {
         let mut parent = Context::current();
         if !parent.span().span_context().is_valid() {
-            // A record that is passed on, to a dead-letter topic say, stays in its trace.
+            // A forwarded record, for example to a dead-letter topic, stays in its trace.
             parent = Read(record.headers.iter().copied()).over(&parent);
         }
         let span =
@@ -87,7 +89,7 @@ impl ProduceSpan {
         Self { context, written }
     }
 
-    /// Those of the record, with this context instead of any other.
+    /// Returns the record's headers, with this span's context replacing any other.
     pub(super) fn headers<'a>(&'a self, record: &ProduceRecord<'a>) -> Headers<'a> {
         let written = self.written.0.iter().map(|(name, value)| (name.as_bytes(), value.as_bytes()));
         let is_kept = |name: &[u8]| written.clone().all(|(ours, _)| ours != name);
@@ -110,7 +112,7 @@ impl ProduceSpan {
     }
 }
 
-/// With what samplers may decide by.
+/// Returns a span builder with the attributes that samplers may use.
 fn builder(name: &'static str, kind: SpanKind, operation: &'static str, topic: &str) -> SpanBuilder {
     let topic = Arc::<str>::from(topic);
     SpanBuilder::from_name(name).with_kind(kind).with_attributes([
@@ -131,7 +133,7 @@ fn place(partition: PartitionIndex, offset: Option<Offset>) -> impl Iterator<Ite
     partition.into_iter().chain(offset.map(|offset| KeyValue::new("messaging.kafka.offset", offset.get())))
 }
 
-/// Headers for a record. One with an empty value is not sent, and takes the record's own of that name away.
+/// Headers to add to a record. One with an empty value is not sent, and removes the record's own header of that name.
 #[derive(Debug, Default)]
 struct Written(Vec<(String, String)>);
 
@@ -156,11 +158,11 @@ impl Injector for Written {
     }
 }
 
-/// Headers of a record. Of several with one name the last counts, as with Kafka's clients.
+/// The headers of a record. If a name is repeated, the last one wins, as with Kafka's clients.
 struct Read<I>(I);
 
 impl<'a, I: Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + Clone> Read<I> {
-    /// `context` with what they say.
+    /// Returns `context` extended with the context in these headers.
     fn over(&self, context: &Context) -> Context {
         let text =
             |(name, value): (_, Option<_>)| Some((str::from_utf8(name).ok()?, str::from_utf8(value?).ok()));
@@ -170,7 +172,7 @@ impl<'a, I: Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + Clone> Read<I> {
         else {
             return context;
         };
-        // W3C: a state that cannot be read is dropped, and the trace goes on.
+        // As W3C specifies, an unparsable state is dropped and the trace continues.
         let state = texts.get(TRACESTATE).and_then(|state| state.parse().ok()).unwrap_or_default();
         let (trace, span) = (TraceId::from(parent.trace), SpanId::from(parent.span));
         context.with_remote_span_context(SpanContext::new(
@@ -183,7 +185,7 @@ impl<'a, I: Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + Clone> Read<I> {
     }
 }
 
-/// The same as propagators read them; no value where it is no text.
+/// A record's headers as text, for propagators. A value that is not valid UTF-8 is `None`.
 struct Texts<'a>(Vec<(&'a str, Option<&'a str>)>);
 
 impl Extractor for Texts<'_> {

@@ -1,4 +1,4 @@
-//! Who can log in.
+//! Requests that manage users and verify their credentials.
 
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::messages::ProduceResponse;
@@ -9,10 +9,10 @@ use super::Client;
 use crate::core::Inquiry;
 use crate::error::ClientError;
 
-/// Every method waits for at most the client's request timeout. A broker of a release without users refuses them with
+/// Every method waits for at most the client's request timeout. A broker that predates users rejects them with
 /// [`ErrorCode::UnsupportedVersion`](crate::ErrorCode::UnsupportedVersion).
 impl Client {
-    /// Changes a user, or makes or deletes one. Asking twice does the same as asking once.
+    /// Creates, changes or deletes a user. The request is idempotent.
     ///
     /// # Errors
     /// As above.
@@ -20,7 +20,7 @@ impl Client {
         self.inquire(Inquiry::AlterUser(request)).await
     }
 
-    /// All users by name, without what is kept of their passwords.
+    /// Returns all users, ordered by name and without their stored credentials.
     ///
     /// # Errors
     /// As above.
@@ -29,10 +29,10 @@ impl Client {
         Ok(answer.users)
     }
 
-    /// Whether somebody knows a password, for the gateway of a node, which nobody else is told that.
+    /// Verifies a user's password. Only a node's own gateway may call this.
     ///
     /// # Errors
-    /// As above, and [`ErrorCode::InvalidRequest`](crate::ErrorCode::InvalidRequest) when it is a wrong one.
+    /// As above, and [`ErrorCode::InvalidRequest`](crate::ErrorCode::InvalidRequest) if the password is wrong.
     #[doc(hidden)]
     pub async fn check_password(
         &self,

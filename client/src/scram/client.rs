@@ -1,4 +1,4 @@
-//! The client's side of a login: each step is a type, so none can be left out.
+//! The client's side of a SCRAM exchange. Each step has its own type, so none can be skipped.
 
 use core::fmt;
 use core::num::NonZeroU32;
@@ -8,60 +8,60 @@ use ring::hmac;
 use super::message::{attribute, decode, encode, escape};
 use super::{ITERATIONS_MIN, Mechanism, SaltedPassword, mask};
 
-/// What is said of channel binding: that this client has none. Its second form is that of later messages.
+/// The header which states that this client has no channel binding, and its Base64 form for later messages.
 const NO_BINDING: &str = "n,,";
 const NO_BINDING_ENCODED: &str = "biws";
-/// A server that asked for more would keep this process busy for seconds.
+/// The maximum iteration count. A server that demanded more would keep this process busy for seconds.
 const ITERATIONS_MAX: u32 = 1_000_000;
 
-/// Why a login came to nothing.
+/// The reason a SCRAM exchange failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ScramError {
-    /// The server's message is none of SCRAM.
+    /// The server's message is not valid SCRAM.
     Malformed,
-    /// The server has answered somebody else's message.
+    /// The server's nonce does not belong to this exchange.
     OtherNonce,
-    /// The server wants so many rounds: too few to be safe, or too many to be done.
+    /// The server's iteration count is too low to be safe or too high to compute.
     Iterations(u32),
-    /// The server refuses, in its words.
+    /// The server rejected the login with this message.
     Refused(String),
-    /// The server does not know the password itself: it is not the one that it claims to be.
+    /// The server does not know the password, so it is not who it claims to be.
     Impostor,
 }
 
-/// A login that has begun.
+/// An exchange that is waiting for the server's challenge.
 pub struct AwaitsChallenge {
     mechanism: Mechanism,
     password: Vec<u8>,
     nonce: String,
-    /// The first message, as far as it is signed.
+    /// The signed part of the first message.
     opening: String,
 }
 
-/// A login whose proof is on its way.
+/// An exchange that is waiting for the server's response to the proof.
 pub struct AwaitsOutcome {
     server_key: hmac::Key,
-    /// All that both sides have said.
+    /// All messages of both sides so far (the RFC's `AuthMessage`).
     login: String,
 }
 
 impl AwaitsChallenge {
-    /// `nonce` has to be new and hard to guess, of printable letters without a comma.
+    /// Starts an exchange. `nonce` must be unique and unpredictable, and consist of printable characters other than a comma.
     pub fn new(mechanism: Mechanism, user: &str, password: &[u8], nonce: String) -> Self {
         let opening = format!("n={},r={nonce}", escape(user));
         Self { mechanism, password: password.to_vec(), nonce, opening }
     }
 
-    /// What the client says first.
+    /// Returns the client's first message.
     pub fn message(&self) -> String {
         format!("{NO_BINDING}{}", self.opening)
     }
 
-    /// Answers the server's first message. That takes milliseconds.
+    /// Computes the response to the server's first message. This takes milliseconds.
     ///
     /// # Errors
-    /// When the server is not to be answered.
+    /// Returns an error if the message is a rejection, is malformed, or has an unacceptable nonce or iteration count.
     pub fn handle_challenge(self, message: &[u8]) -> Result<(AwaitsOutcome, String), ScramError> {
         let message = read(message)?;
         let mut parts = message.split(',');
@@ -85,10 +85,10 @@ impl AwaitsChallenge {
 }
 
 impl AwaitsOutcome {
-    /// Whether the server has let the client in, and has proved that it knows the user.
+    /// Verifies that the server accepted the client and proved that it knows the user's credential.
     ///
     /// # Errors
-    /// When it has not.
+    /// Returns an error if it did not.
     pub fn handle_outcome(&self, message: &[u8]) -> Result<(), ScramError> {
         let message = read(message)?;
         let signature =
@@ -98,7 +98,7 @@ impl AwaitsOutcome {
     }
 }
 
-/// A server's message, unless it refuses with it.
+/// Returns a server message as text, or an error if it is a rejection.
 fn read(message: &[u8]) -> Result<&str, ScramError> {
     let message = str::from_utf8(message).map_err(|_| ScramError::Malformed)?;
     match attribute(&mut message.split(','), 'e') {
@@ -108,7 +108,7 @@ fn read(message: &[u8]) -> Result<&str, ScramError> {
 }
 
 impl fmt::Debug for AwaitsChallenge {
-    /// Without the password.
+    /// Omits the password.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { mechanism, opening, .. } = self;
         let mut out = out.debug_struct("AwaitsChallenge");
@@ -117,7 +117,7 @@ impl fmt::Debug for AwaitsChallenge {
 }
 
 impl fmt::Debug for AwaitsOutcome {
-    /// Without the key.
+    /// Omits the key.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.debug_struct("AwaitsOutcome").finish_non_exhaustive()
     }
@@ -126,8 +126,8 @@ impl fmt::Debug for AwaitsOutcome {
 impl fmt::Display for ScramError {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Malformed => out.write_str("the broker's answer is none of SCRAM"),
-            Self::OtherNonce => out.write_str("the broker has answered another login than this one"),
+            Self::Malformed => out.write_str("the broker's response is not valid SCRAM"),
+            Self::OtherNonce => out.write_str("the broker's response belongs to a different login"),
             Self::Iterations(count) => {
                 write!(
                     out,

@@ -1,9 +1,9 @@
-//! How messages of SCRAM are written: `a=value,b=value`.
+//! The format of SCRAM messages: `a=value,b=value`.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
-/// The value of the next part of a message, if it is that of `name`.
+/// Returns the value of a message's next attribute, if that attribute is `name`.
 pub fn attribute<'message>(
     parts: &mut impl Iterator<Item = &'message str>,
     name: char,
@@ -11,22 +11,22 @@ pub fn attribute<'message>(
     parts.next()?.strip_prefix(name)?.strip_prefix('=')
 }
 
-/// Bytes as text.
+/// Encodes bytes as Base64.
 pub fn encode(bytes: &[u8]) -> String {
     BASE64_STANDARD.encode(bytes)
 }
 
-/// The same back.
+/// Decodes Base64.
 pub fn decode(text: &str) -> Option<Vec<u8>> {
     BASE64_STANDARD.decode(text).ok()
 }
 
-/// A user's name as it stands in a message.
+/// Escapes a user name for use in a message.
 pub fn escape(name: &str) -> String {
     name.replace('=', "=3D").replace(',', "=2C")
 }
 
-/// The same back; `None` when it was not escaped so.
+/// Unescapes a user name. Returns `None` if the escaping is invalid.
 pub fn unescape(text: &str) -> Option<String> {
     let mut parts = text.split('=');
     let mut name = parts.next()?.to_owned();

@@ -1,7 +1,7 @@
-//! Logins that never show the password: SCRAM (RFC 5802 and 7677) with SHA-256 and SHA-512, as Kafka has it, without channel binding and
-//! without SASLprep. All of it is logic: nonces come from outside.
+//! SCRAM authentication (RFC 5802 and 7677) with SHA-256 and SHA-512, which never reveals the password. As in Kafka, there is no channel
+//! binding and no SASLprep. This is pure logic: the caller supplies nonces.
 //!
-//! Here is what both sides compute, and the client's side; the broker has its own in `src/access/scram.rs`.
+//! This module has the computations common to both sides, and the client's side. The broker's side is in `src/access/scram.rs`.
 
 mod client;
 mod message;
@@ -16,10 +16,10 @@ pub use self::client::{AwaitsChallenge, AwaitsOutcome, ScramError};
 pub use self::message::{attribute, decode, encode, escape, unescape};
 pub use self::nonces::Nonces;
 
-/// Fewer rounds than that protect no password, says RFC 7677.
+/// The minimum iteration count, as RFC 7677 recommends.
 pub const ITERATIONS_MIN: u32 = 4096;
 
-/// Which digest a login rests on.
+/// The hash function of a SCRAM exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Mechanism {
     /// SCRAM-SHA-256.
@@ -29,10 +29,10 @@ pub enum Mechanism {
 }
 
 impl Mechanism {
-    /// All of them.
+    /// Every mechanism.
     pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
 
-    /// As SASL calls it.
+    /// Returns the SASL name.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Sha256 => "SCRAM-SHA-256",
@@ -40,17 +40,17 @@ impl Mechanism {
         }
     }
 
-    /// The one of that name.
+    /// Returns the mechanism with the given SASL name.
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|mechanism| mechanism.name() == name)
     }
 
-    /// Bytes of its digests, and with that of all its keys.
+    /// Returns the size of its digests, and thus of all its keys, in bytes.
     pub fn key_bytes(self) -> usize {
         self.digest().output_len()
     }
 
-    /// The key with which its messages are signed.
+    /// Returns an HMAC key for signing messages.
     pub fn signing_key(self, key: &[u8]) -> hmac::Key {
         hmac::Key::new(self.hmac(), key)
     }
@@ -83,7 +83,7 @@ impl fmt::Display for Mechanism {
     }
 }
 
-/// What a password becomes with a salt and thousands of rounds. Whoever has it needs the password no more.
+/// A salted and iterated password hash. It is as good as the password for authenticating.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SaltedPassword {
     mechanism: Mechanism,
@@ -91,29 +91,29 @@ pub struct SaltedPassword {
 }
 
 impl SaltedPassword {
-    /// Takes milliseconds.
+    /// Derives the hash from a password. This takes milliseconds.
     pub fn derive(mechanism: Mechanism, password: &[u8], salt: &[u8], iterations: NonZeroU32) -> Self {
         let mut bytes = vec![0; mechanism.key_bytes()];
         pbkdf2::derive(mechanism.pbkdf2(), iterations, salt, password, &mut bytes);
         Self { mechanism, bytes }
     }
 
-    /// As others have derived it; `None` when that cannot be.
+    /// Wraps a hash that was derived elsewhere. Returns `None` if its length is wrong.
     pub fn from_bytes(mechanism: Mechanism, bytes: Vec<u8>) -> Option<Self> {
         (bytes.len() == mechanism.key_bytes()).then_some(Self { mechanism, bytes })
     }
 
-    /// What the client proves to have.
+    /// Returns the client key, whose possession the client proves.
     pub fn client_key(&self) -> Vec<u8> {
         self.sign(b"Client Key")
     }
 
-    /// What the server keeps to check that.
+    /// Returns the stored key, with which the server verifies the client's proof.
     pub fn stored_key(&self) -> Vec<u8> {
         stored_key(self.mechanism, &self.client_key())
     }
 
-    /// What the server proves to have.
+    /// Returns the server key, whose possession the server proves.
     pub fn server_key(&self) -> Vec<u8> {
         self.sign(b"Server Key")
     }
@@ -124,18 +124,18 @@ impl SaltedPassword {
 }
 
 impl fmt::Debug for SaltedPassword {
-    /// Without what is secret.
+    /// Omits the secret.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.debug_struct("SaltedPassword").field("mechanism", &self.mechanism).finish_non_exhaustive()
     }
 }
 
-/// What a server keeps of a client's key.
+/// Returns the hash of a client key, which is what the server stores.
 pub fn stored_key(mechanism: Mechanism, client_key: &[u8]) -> Vec<u8> {
     digest::digest(mechanism.digest(), client_key).as_ref().to_vec()
 }
 
-/// Hides a client's key behind a signature over the whole login, or finds it there: both are the same.
+/// XORs a key with the signature of the whole exchange. This both builds the client's proof and recovers the client key from it.
 pub fn mask(mechanism: Mechanism, stored_key: &[u8], login: &str, key: &[u8]) -> Vec<u8> {
     let signature = hmac::sign(&mechanism.signing_key(stored_key), login.as_bytes());
     signature.as_ref().iter().zip(key).map(|(&signed, &key)| signed ^ key).collect()

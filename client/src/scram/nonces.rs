@@ -1,4 +1,4 @@
-//! What keeps an old login from being played again.
+//! Nonces that prevent the replay of an old login.
 
 use core::fmt;
 
@@ -6,19 +6,19 @@ use ring::hmac;
 
 use super::encode;
 
-/// Nonces that nobody can guess, and of which each comes once.
+/// A generator of unpredictable, unique nonces.
 pub struct Nonces {
     key: hmac::Key,
     made: u64,
 }
 
 impl Nonces {
-    /// `secret` has to be drawn anew for each maker.
+    /// Creates a generator. `secret` must be freshly drawn for each one.
     pub fn new(secret: &[u8; 32]) -> Self {
         Self { key: hmac::Key::new(hmac::HMAC_SHA256, secret), made: 0 }
     }
 
-    /// The next one.
+    /// Returns the next nonce.
     pub fn draw(&mut self) -> String {
         self.made += 1;
         encode(hmac::sign(&self.key, &self.made.to_le_bytes()).as_ref())
@@ -26,7 +26,7 @@ impl Nonces {
 }
 
 impl fmt::Debug for Nonces {
-    /// Without the key.
+    /// Omits the key.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.debug_struct("Nonces").field("made", &self.made).finish_non_exhaustive()
     }

@@ -1,12 +1,12 @@
-//! Who a client says it is.
+//! The credentials of a client.
 
 use core::fmt;
 use std::sync::Arc;
 
 use crate::scram::{AwaitsChallenge, Mechanism, Nonces};
 
-/// A user and its password, for brokers that want to know who they serve. Connections never show the password: the client and the broker
-/// prove to each other that they know it (SCRAM-SHA-256).
+/// A user name and password, for brokers that require authentication. The password is never sent: the client and the broker prove to each
+/// other that they know it (SCRAM-SHA-256).
 #[derive(Clone)]
 pub struct Login {
     user: Arc<str>,
@@ -14,20 +14,20 @@ pub struct Login {
 }
 
 impl Login {
-    /// That user.
+    /// Creates credentials from a user name and password.
     pub fn new(user: impl Into<Arc<str>>, password: impl Into<Arc<str>>) -> Self {
         Self { user: user.into(), password: password.into() }
     }
 }
 
 impl fmt::Debug for Login {
-    /// Without the password.
+    /// Omits the password.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.debug_struct("Login").field("user", &self.user).finish_non_exhaustive()
     }
 }
 
-/// How the connections of one client log in.
+/// Starts the SCRAM exchanges of one client's connections.
 #[derive(Debug)]
 pub(crate) struct Logins {
     login: Login,
@@ -35,12 +35,12 @@ pub(crate) struct Logins {
 }
 
 impl Logins {
-    /// `secret` has to differ between clients.
+    /// Creates the state for one client. `secret` must differ between clients.
     pub(crate) fn new(login: Login, secret: &[u8; 32]) -> Self {
         Self { login, nonces: Nonces::new(secret) }
     }
 
-    /// For the next connection.
+    /// Starts the exchange for a new connection.
     pub(crate) fn begin(&mut self) -> AwaitsChallenge {
         let Login { user, password } = &self.login;
         AwaitsChallenge::new(Mechanism::Sha256, user, password.as_bytes(), self.nonces.draw())

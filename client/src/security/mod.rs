@@ -1,4 +1,4 @@
-//! How the connections of a client are protected: whom it trusts, and who it is.
+//! The security settings of a client's connections: TLS and authentication.
 
 mod login;
 mod pem;
@@ -24,7 +24,7 @@ pub(crate) use self::login::Logins;
 pub use self::pem::text_of;
 pub use self::problem::TlsProblem;
 
-/// What [`Client::connect_with`](crate::Client::connect_with) takes: how connections are protected. The default is not at all.
+/// The security settings for [`Client::connect_with`](crate::Client::connect_with). The default is no encryption and no authentication.
 #[derive(Clone, Debug, Default)]
 pub struct Security {
     tls: Option<Tls>,
@@ -32,16 +32,16 @@ pub struct Security {
     voucher: Option<Voucher>,
 }
 
-/// For whom the gateway of a node speaks.
+/// The caller that a node's gateway impersonates.
 #[derive(Clone, Debug)]
 pub(crate) struct Voucher {
     pub(crate) request: VouchRequest,
-    /// Becomes true when the node does not serve him, or no longer.
+    /// Set to true when the node refuses or ceases to serve the caller.
     pub(crate) turned_away: watch::Sender<bool>,
 }
 
-/// Connections over TLS 1.2 or 1.3, to brokers whose certificate is from somebody trusted, and for the name or address that is
-/// dialled. Clones share what was read; a file that is renewed counts for what is read after that.
+/// Settings for TLS 1.2 or 1.3. A broker's certificate must come from a trusted authority and match the name or address that is dialled.
+/// Clones share the loaded data; a renewed file affects only values that are loaded afterwards.
 #[derive(Clone)]
 pub struct Tls {
     trusted: Arc<RootCertStore>,
@@ -50,31 +50,31 @@ pub struct Tls {
 }
 
 impl Security {
-    /// The same, and its connections log in.
+    /// Sets the credentials with which connections authenticate.
     #[must_use]
     pub fn with_login(self, login: Login) -> Self {
         Self { login: Some(login), ..self }
     }
 
-    /// The same for the gateway of a node: its connections speak for somebody. `turned_away` becomes true when the node refuses to
-    /// serve him, or no longer does. May change with any release.
+    /// For a node's gateway: makes connections act on behalf of a caller. `turned_away` is set to true when the node refuses or ceases to
+    /// serve that caller. May change with any release.
     #[doc(hidden)]
     #[must_use]
     pub fn speaking_for(self, request: VouchRequest, turned_away: watch::Sender<bool>) -> Self {
         Self { voucher: Some(Voucher { request, turned_away }), ..self }
     }
 
-    /// For whom they speak otherwise.
+    /// Returns the caller that the connections impersonate, if any.
     pub(crate) const fn voucher(&self) -> Option<&Voucher> {
         self.voucher.as_ref()
     }
 
-    /// Who its connections log in as, if they do.
+    /// Returns the credentials of the connections, if any.
     pub(crate) const fn login(&self) -> Option<&Login> {
         self.login.as_ref()
     }
 
-    /// What encrypts the connections, if anything does.
+    /// Returns the TLS settings, if any.
     pub(crate) const fn tls(&self) -> Option<&Tls> {
         self.tls.as_ref()
     }
@@ -93,28 +93,28 @@ impl From<Login> for Security {
 }
 
 impl Tls {
-    /// Trusts the authorities whose certificates are in a PEM file, and nobody else.
+    /// Trusts only the authorities whose certificates are in a PEM file.
     ///
     /// # Errors
-    /// [`ErrorCode::InvalidConfig`] when it cannot be read, or has no certificates.
+    /// [`ErrorCode::InvalidConfig`] if the file cannot be read or has no certificates.
     pub fn trusting_file(path: impl AsRef<Path>) -> Result<Self, ClientError> {
         let (name, bytes) = read(path.as_ref())?;
         Self::trusting(pem::certificates(&name, &bytes)?, &name)
     }
 
-    /// The same with the file's contents.
+    /// Trusts only the authorities whose certificates are in the given PEM data.
     ///
     /// # Errors
-    /// [`ErrorCode::InvalidConfig`] when there are no certificates in it.
+    /// [`ErrorCode::InvalidConfig`] if the data has no certificates.
     pub fn trusting_pem(certificates: &[u8]) -> Result<Self, ClientError> {
         let name = "what is to be trusted";
         Self::trusting(pem::certificates(name, certificates)?, name)
     }
 
-    /// Trusts the authorities that this host trusts, as browsers do. The variables `SSL_CERT_FILE` and `SSL_CERT_DIR` name others.
+    /// Trusts the authorities that this host trusts, as browsers do. The variables `SSL_CERT_FILE` and `SSL_CERT_DIR` override them.
     ///
     /// # Errors
-    /// [`ErrorCode::InvalidConfig`] when there are none.
+    /// [`ErrorCode::InvalidConfig`] if there are none.
     pub fn trusting_host() -> Result<Self, ClientError> {
         let found = rustls_native_certs::load_native_certs();
         if let (true, Some(error)) = (found.certs.is_empty(), found.errors.first()) {
@@ -123,11 +123,11 @@ impl Tls {
         Self::trusting(found.certs, "the store of this host")
     }
 
-    /// The same, and shows the broker a certificate, for brokers that demand one. Both files are PEM; the first has the client's own
-    /// certificate before those that lead to its authority.
+    /// Adds a client certificate, for brokers that require one. Both files are PEM. The first has the client's own certificate, followed by
+    /// the chain to its authority.
     ///
     /// # Errors
-    /// [`ErrorCode::InvalidConfig`] when a file cannot be read, or the key is not that of the certificate.
+    /// [`ErrorCode::InvalidConfig`] if a file cannot be read or the key does not match the certificate.
     pub fn with_certificate_files(
         self,
         certificate: impl AsRef<Path>,
@@ -137,35 +137,36 @@ impl Tls {
         self.showing(pem::certificates(&name, &certificate)?, pem::key(&key_name, &key)?, &name, &key_name)
     }
 
-    /// The same with the files' contents.
+    /// Adds a client certificate and its key from PEM data.
     ///
     /// # Errors
-    /// [`ErrorCode::InvalidConfig`] when one of them is not there, or the key is not that of the certificate.
+    /// [`ErrorCode::InvalidConfig`] if either is missing or the key does not match the certificate.
     pub fn with_certificate_pem(self, certificate: &[u8], key: &[u8]) -> Result<Self, ClientError> {
         let (name, key_name) = ("the client's certificate", "its key");
         self.showing(pem::certificates(name, certificate)?, pem::key(key_name, key)?, name, key_name)
     }
 
-    /// For the rest of this workspace, which has reasons of its own to trust somebody. May change with any release of rustls.
+    /// Wraps a rustls configuration, for other crates of this workspace that have their own trust rules. May change with any release of
+    /// rustls.
     #[doc(hidden)]
     pub fn from_rustls(config: Arc<rustls::ClientConfig>) -> Self {
         let has_certificate = config.client_auth_cert_resolver.has_certs();
         Self { trusted: Arc::new(RootCertStore::empty()), has_certificate, config }
     }
 
-    /// For the load generator, which has connections of its own. May change with any release of rustls.
+    /// Returns the rustls configuration, for the load generator's own connections. May change with any release of rustls.
     #[doc(hidden)]
     pub const fn rustls(&self) -> &Arc<rustls::ClientConfig> {
         &self.config
     }
 
-    /// What is wrong with a connection that ended so, if that is a matter of TLS.
+    /// Returns the TLS problem behind a connection error, if it has one.
     #[doc(hidden)]
     pub fn problem(&self, error: &io::Error) -> Option<TlsProblem> {
         TlsProblem::of(error, self.has_certificate)
     }
 
-    /// The same of one that ended in its handshake: hanging up is how a port without TLS answers, and a broker that stops.
+    /// Returns the TLS problem behind a handshake error. A port without TLS and a stopping broker both just close the connection.
     #[doc(hidden)]
     pub fn problem_of_handshake(&self, error: &io::Error) -> Option<TlsProblem> {
         use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
@@ -177,7 +178,7 @@ impl Tls {
 
     fn trusting(certificates: Vec<CertificateDer<'static>>, name: &str) -> Result<Self, ClientError> {
         let mut trusted = RootCertStore::empty();
-        // Stores of hosts have some that nobody can read any more.
+        // Host stores contain some certificates that can no longer be parsed.
         let (added, _) = trusted.add_parsable_certificates(certificates);
         if added == 0 {
             return Err(invalid(format!("{name} has no certificate of an authority that can be trusted")));
@@ -207,7 +208,7 @@ impl Tls {
 }
 
 impl fmt::Debug for Tls {
-    /// Without the key.
+    /// Omits the key.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { trusted, has_certificate, .. } = self;
         let mut out = out.debug_struct("Tls");
@@ -224,13 +225,13 @@ fn builder(
         .with_root_certificates(Arc::clone(trusted))
 }
 
-/// The same in every program, whichever one that has chosen for itself.
+/// Returns a fixed crypto provider, regardless of the default that the program has installed.
 #[expect(deprecated, reason = "what makes keys that also quantum computers cannot find takes 30 s to build")]
 fn provider() -> CryptoProvider {
     rustls::crypto::ring::default_provider()
 }
 
-/// A file's name in messages, and its contents.
+/// Returns a file's name, for messages, and its contents.
 fn read(path: &Path) -> Result<(String, Vec<u8>), ClientError> {
     let name = path.display().to_string();
     match fs::read(path) {

@@ -1,4 +1,4 @@
-//! Certificates and keys out of PEM, as people and Windows save it.
+//! Parses certificates and keys from PEM, tolerating the way editors and Windows save files.
 
 use std::borrow::Cow;
 
@@ -8,7 +8,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use super::invalid;
 use crate::error::ClientError;
 
-/// All certificates, one at least. `name` says in messages where the bytes are from.
+/// Returns all certificates, of which there must be at least one. `name` identifies the source in messages.
 pub(super) fn certificates(name: &str, bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, ClientError> {
     let text = lines(bytes);
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
@@ -19,7 +19,7 @@ pub(super) fn certificates(name: &str, bytes: &[u8]) -> Result<Vec<CertificateDe
     }
 }
 
-/// The first key.
+/// Returns the first private key.
 pub(super) fn key(name: &str, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, ClientError> {
     let text = lines(bytes);
     match PrivateKeyDer::pem_slice_iter(&text).next() {
@@ -35,9 +35,9 @@ pub(super) fn key(name: &str, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, Cl
     }
 }
 
-/// Why there is no certificate.
+/// Returns a message that explains why no certificate was found.
 fn lacks(name: &str, bytes: &[u8], text: &[u8]) -> String {
-    // How a certificate of more than 127 bytes begins without the dressing of PEM.
+    // The first bytes of a DER certificate longer than 127 bytes.
     if let [0x30, 0x81..=0x83, ..] = bytes {
         let convert = format!("openssl x509 -inform der -in {name} -out ca.pem");
         return format!("{name} is in the DER format; convert it: {convert}");
@@ -52,14 +52,14 @@ fn has(text: &[u8], words: &str) -> bool {
     text.windows(words.len()).any(|window| window == words.as_bytes())
 }
 
-/// Lines that begin and end where their words do: without the spaces that editors put there.
+/// Returns the lines without the leading and trailing spaces that editors add.
 fn lines(bytes: &[u8]) -> Vec<u8> {
     let text = text_of(bytes);
     let lines = text.split(['\n', '\r']).map(str::trim).filter(|line| !line.is_empty());
     lines.flat_map(|line| [line.as_bytes(), b"\n"]).flatten().copied().collect()
 }
 
-/// The text of a file, which some editors save with a mark in front, and Windows' shell as UTF-16.
+/// Decodes a text file. Some editors save files with a byte order mark, and the Windows shell saves them as UTF-16.
 pub fn text_of(file: &[u8]) -> Cow<'_, str> {
     let wide = |from_bytes: fn([u8; 2]) -> u16| {
         let units = file[2..].as_chunks().0.iter().map(|&unit| from_bytes(unit));

@@ -1,4 +1,4 @@
-//! Why a connection could not be encrypted, for whoever has to act on it.
+//! Explains why a TLS connection failed and what to do about it.
 
 use core::fmt;
 use std::io;
@@ -7,53 +7,53 @@ use rustls::{AlertDescription, CertificateError, Error};
 
 use crate::error::Fault;
 
-/// What webpki says of a certificate that is an authority's own. rustls has no name for that.
+/// The webpki error for an authority's certificate used as an end-entity certificate. rustls has no variant for it.
 const AUTHORITY_SHOWN: &str = "CaUsedAsEndEntity";
 const SECONDS_PER_DAY: u64 = 24 * 60 * 60;
 
-/// Why there is no connection over TLS.
+/// The reason a TLS connection failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TlsProblem {
-    /// The broker's certificate is from nobody whom this client trusts.
+    /// The broker's certificate was not issued by an authority that this client trusts.
     Untrusted,
     /// The broker's certificate is not for the name or address that was dialled.
     WrongName {
-        /// What it is for.
+        /// The names that the certificate is valid for.
         names: Vec<String>,
     },
     /// The broker's certificate has expired.
     Expired {
-        /// So many whole days ago.
+        /// Whole days since it expired.
         days: u64,
     },
     /// The broker's certificate is not valid yet.
     NotYetValid {
-        /// It will be after so many whole days.
+        /// Whole days until it becomes valid.
         days: u64,
     },
-    /// The broker shows the certificate of an authority, which is for issuing others, as its own.
+    /// The broker presents an authority's certificate, which is for issuing others, as its own.
     Authority,
-    /// The broker demands a certificate of its clients, and this one has none.
+    /// The broker requires a client certificate, and this client has none.
     CertificateDemanded,
     /// The broker does not accept this client's certificate.
     CertificateRefused {
-        /// What it says of it.
+        /// The broker's TLS alert.
         reason: String,
     },
     /// The other side does not speak TLS.
     NotSpoken,
-    /// The other side has hung up instead of an answer: it does not speak TLS, or was just stopping.
+    /// The other side closed the connection without responding: it does not speak TLS, or it was stopping.
     HungUp,
     /// Anything else.
     Other {
-        /// What TLS calls it.
+        /// The TLS error message.
         reason: String,
     },
 }
 
 impl TlsProblem {
-    /// What was wrong with a connection that ended with `error`, if TLS has ended it.
+    /// Returns the problem behind `error`, if TLS ended the connection.
     pub(super) fn of(error: &io::Error, has_certificate: bool) -> Option<Self> {
         let error = error.get_ref()?;
         if let Some(known) = error.downcast_ref::<Self>() {
@@ -61,7 +61,7 @@ impl TlsProblem {
         }
         Some(match error.downcast_ref::<Error>()? {
             Error::InvalidCertificate(error) => Self::of_certificate(error),
-            // Whatever a port without TLS answers to a greeting over TLS.
+            // Any response of a plaintext port to a TLS handshake ends up here.
             Error::InvalidMessage(_) => Self::NotSpoken,
             Error::AlertReceived(alert) => Self::of_alert(*alert, has_certificate),
             other => Self::Other { reason: other.to_string() },
@@ -70,7 +70,7 @@ impl TlsProblem {
 
     fn of_certificate(error: &CertificateError) -> Self {
         match error {
-            // An authority that was made anew has the name of the former one, and another key.
+            // A recreated authority has the same name as the previous one but a different key.
             CertificateError::UnknownIssuer | CertificateError::BadSignature => Self::Untrusted,
             CertificateError::NotValidForNameContext { presented, .. } => {
                 Self::WrongName { names: presented.iter().filter_map(|name| dialled_name(name)).collect() }
@@ -89,7 +89,7 @@ impl TlsProblem {
     fn of_alert(alert: AlertDescription, has_certificate: bool) -> Self {
         match alert {
             AlertDescription::CertificateRequired => Self::CertificateDemanded,
-            // So Java says that there is none.
+            // This is how Java reports a missing certificate.
             AlertDescription::BadCertificate if !has_certificate => Self::CertificateDemanded,
             AlertDescription::BadCertificate
             | AlertDescription::UnsupportedCertificate
@@ -107,7 +107,7 @@ impl TlsProblem {
         }
     }
 
-    /// What to do about it.
+    /// Returns advice on how to fix the problem.
     pub fn remedy(&self) -> &'static str {
         match self {
             Self::Untrusted => "trust the authority that has issued it",
@@ -131,7 +131,7 @@ impl TlsProblem {
         }
     }
 
-    /// Who has to act.
+    /// Returns who has to act.
     pub(crate) const fn fault(&self) -> Fault {
         match self {
             Self::WrongName { .. }
@@ -172,7 +172,7 @@ impl fmt::Display for TlsProblem {
 
 impl std::error::Error for TlsProblem {}
 
-/// `localhost` of `DnsName("localhost")`, as webpki writes it. A certificate may have names of other kinds, which nobody dials.
+/// Extracts `localhost` from webpki's `DnsName("localhost")`. Returns `None` for other kinds of names, which are never dialled.
 fn dialled_name(name: &str) -> Option<String> {
     let inner = name.strip_prefix("DnsName(").or_else(|| name.strip_prefix("IpAddress("))?;
     Some(inner.strip_suffix(')')?.trim_matches('"').to_owned())

@@ -1,4 +1,4 @@
-//! What a test may choose of its broker, and how that starts.
+//! Configures and starts a test broker.
 
 use std::net::SocketAddr;
 use std::num::NonZeroU8;
@@ -13,12 +13,12 @@ use ringmain_server::serve::{LoopbackPorts, ServeOptions, Setup};
 
 use crate::{TestBroker, TestBrokerError};
 
-/// Native clients, Kafka clients and HTTP have one each; those of the shards follow.
+/// One port each for native clients, Kafka clients and HTTP. The shards' ports follow.
 const SHARED_PORTS: u16 = 3;
-/// A test of a member that dies need not wait for the 6 s that a broker asks for otherwise.
+/// Lowered so that a test of a dying member need not wait for the broker's usual minimum of 6 s.
 const SESSION_TIMEOUT_MIN: Duration = Duration::from_millis(100);
 
-/// A [`TestBroker`] that is still to be started.
+/// A builder for a [`TestBroker`].
 #[derive(Clone, Debug)]
 #[must_use = "it does nothing until it is started"]
 pub struct TestBrokerBuilder {
@@ -34,31 +34,31 @@ impl Default for TestBrokerBuilder {
 }
 
 impl TestBrokerBuilder {
-    /// The same with a topic of so many partitions. Default: no topics.
+    /// Adds a topic with the given number of partitions. Default: no topics.
     pub fn topic(self, name: &str, partitions: u32) -> Self {
         self.topic_with(CreateTopicRequest::new(name, partitions))
     }
 
-    /// The same with a topic that has settings of its own.
+    /// Adds a topic with custom settings.
     pub fn topic_with(mut self, topic: CreateTopicRequest) -> Self {
         self.topics.push(topic);
         self
     }
 
-    /// The same with so many shards, each a thread with up to 64 MiB of records in memory. Default: 1.
+    /// Sets the number of shards, each a thread with up to 64 MiB of records in memory. Default: 1.
     pub fn shards(self, shards: NonZeroU8) -> Self {
         Self { shards, ..self }
     }
 
-    /// The same with its temporary directory in `parent`, which has to exist. Default: the system's, which `TMPDIR` names.
+    /// Creates the temporary directory in `parent`, which must exist. Default: the system's, as given by `TMPDIR`.
     pub fn directory_in(self, parent: impl Into<PathBuf>) -> Self {
         Self { parent: parent.into(), ..self }
     }
 
-    /// Starts it, and waits until it serves and has its topics.
+    /// Starts the broker and waits until it is serving and has its topics.
     ///
     /// # Errors
-    /// When it cannot start, or refuses a topic; each says what to do about it.
+    /// Returns an error, with advice on how to fix it, if the broker cannot start or rejects a topic.
     pub fn start(self) -> Result<TestBroker, TestBrokerError> {
         let Self { topics, shards, parent } = self;
         let shards = u16::from(shards.get());
@@ -92,7 +92,7 @@ impl TestBrokerBuilder {
             directory,
         };
         broker.restart()?;
-        // On another thread: a blocking client must not wait on one of a runtime.
+        // Use another thread, because a blocking client must not block a runtime's thread.
         let created = std::thread::scope(|scope| scope.spawn(|| create(&broker, topics)).join());
         created.unwrap_or_else(|panic| resume_unwind(panic))?;
         Ok(broker)

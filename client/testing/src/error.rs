@@ -1,4 +1,4 @@
-//! Why a test has no broker.
+//! The errors of a test broker.
 
 use std::path::PathBuf;
 use std::{fmt, io};
@@ -6,14 +6,14 @@ use std::{fmt, io};
 use ringmain_client::ClientError;
 use ringmain_server::serve::ServeError;
 
-/// Why a [`TestBroker`](crate::TestBroker) cannot start or stop. `unwrap` prints it in words.
+/// The reason a [`TestBroker`](crate::TestBroker) cannot start or stop. `unwrap` prints it as a readable message.
 #[non_exhaustive]
 pub enum TestBrokerError {
-    /// The temporary directory cannot be made.
+    /// The temporary directory cannot be created.
     Directory {
-        /// Where it was to be.
+        /// The parent directory.
         parent: PathBuf,
-        /// What the operating system said.
+        /// The operating system's error.
         error: io::Error,
     },
     /// No free ports were found.
@@ -22,9 +22,9 @@ pub enum TestBrokerError {
     Broker(ServeError),
     /// A topic was not created.
     Topic {
-        /// Which one.
+        /// The topic's name.
         name: String,
-        /// Why not.
+        /// The cause.
         error: ClientError,
     },
 }
@@ -52,7 +52,7 @@ impl fmt::Display for TestBrokerError {
 }
 
 impl fmt::Debug for TestBrokerError {
-    /// Tests show their errors so.
+    /// Uses the `Display` text, because tests print errors with `Debug`.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, out)
     }

@@ -1,4 +1,4 @@
-//! A real broker for tests, in their own process: on free ports of 127.0.0.1, with its data in a temporary directory.
+//! A real broker that runs inside a test's process, on free ports of 127.0.0.1 and with its data in a temporary directory.
 //!
 //! ```
 //! use ringmain_client::{ProduceRecord, ProducerConfig};
@@ -13,8 +13,8 @@
 //! }
 //! ```
 //!
-//! Each test starts its own, and they may run at the same time. It needs Linux, and runs on epoll where io_uring is refused, as in
-//! containers. It has threads of its own, so tests may be async, on any runtime, or not.
+//! Each test starts its own broker, and they may run concurrently. The broker needs Linux, and uses epoll where io_uring is not permitted,
+//! as in containers. It has its own threads, so tests may be synchronous or use any async runtime.
 //!
 //! Must never import: any member of this workspace but the broker and the client.
 #![warn(unnameable_types)]
@@ -32,82 +32,82 @@ pub use self::builder::TestBrokerBuilder;
 pub use self::error::TestBrokerError;
 pub use ringmain_server::serve::ServeError;
 
-/// One node. Dropped, it stops and its data is deleted: keep it in a variable until the test ends.
+/// A single-node broker. Dropping it stops the node and deletes its data, so keep it in a variable until the test ends.
 ///
-/// To start and to stop block the calling thread for a moment.
+/// Starting and stopping briefly block the calling thread.
 #[derive(Debug)]
 #[must_use = "a broker that is dropped stops"]
 pub struct TestBroker {
-    /// None while it is stopped. Before the directory: it has ended when that goes.
+    /// `None` while the broker is stopped. Declared before `directory`, so that the node has stopped when that is deleted.
     node: Option<Beside>,
     setup: Setup,
     address: String,
     kafka_address: String,
     http_address: String,
-    /// Other tests keep off them while it is stopped, too.
+    /// Keeps the ports reserved from other tests, even while the broker is stopped.
     _ports: LoopbackPorts,
     directory: TempDir,
 }
 
 impl TestBroker {
-    /// Starts one without topics, and waits until it serves.
+    /// Starts a broker without topics and waits until it is serving.
     ///
     /// # Errors
-    /// When it cannot start; each says what to do about it.
+    /// Returns an error, with advice on how to fix it, if the broker cannot start.
     pub fn start() -> Result<Self, TestBrokerError> {
         Self::builder().start()
     }
 
-    /// For one with topics, or otherwise different.
+    /// Returns a builder for a broker with topics or other settings.
     pub fn builder() -> TestBrokerBuilder {
         TestBrokerBuilder::default()
     }
 
-    /// Where native clients connect, as `127.0.0.1:PORT`.
+    /// Returns the address for native clients, as `127.0.0.1:PORT`.
     pub fn address(&self) -> &str {
         &self.address
     }
 
-    /// The same for Kafka clients: their `bootstrap.servers`.
+    /// Returns the address for Kafka clients: their `bootstrap.servers`.
     pub fn kafka_address(&self) -> &str {
         &self.kafka_address
     }
 
-    /// The same for HTTP.
+    /// Returns the address for HTTP clients.
     pub fn http_address(&self) -> &str {
         &self.http_address
     }
 
-    /// Where its data lives.
+    /// Returns the data directory.
     pub fn data_dir(&self) -> &Path {
         self.directory.path()
     }
 
-    /// A new client with the default settings, on the tokio runtime of the caller.
+    /// Connects a new client with the default settings, on the caller's tokio runtime.
     ///
     /// # Errors
-    /// While the broker is stopped.
+    /// Returns an error while the broker is stopped.
     pub async fn client(&self) -> Result<Client, ClientError> {
         Client::connect(&self.address, ClientConfig::default()).await
     }
 
-    /// The same for tests that are not async.
+    /// Connects a new blocking client with the default settings, for tests that are not async.
     ///
     /// # Errors
-    /// While the broker is stopped.
+    /// Returns an error while the broker is stopped.
     pub fn blocking_client(&self) -> Result<blocking::Client, ClientError> {
         blocking::Client::connect(&self.address, ClientConfig::default())
     }
 
-    /// Stops it in order, if it runs. Connections are refused until [`TestBroker::restart`].
+    /// Stops the broker gracefully, if it is running. Connections are refused until [`TestBroker::restart`].
     ///
     /// # Errors
-    /// Why it had ended before, or could not stop in order.
+    /// Returns an error if the broker had already failed or could not stop gracefully.
     pub fn stop(&mut self) -> Result<(), TestBrokerError> {
         self.node.take().map_or(Ok(()), Beside::stop).map_err(TestBrokerError::Broker)
     }
 
-    /// Stops it if it runs, and starts it at the same addresses with the same data. Clients find it again by themselves.
+    /// Stops the broker if it is running, and starts it with the same addresses and data. Clients reconnect automatically.
     ///
     /// # Errors
     /// Those of [`TestBroker::stop`] and [`TestBroker::start`].

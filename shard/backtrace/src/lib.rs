@@ -1,23 +1,23 @@
-//! What glommio names of the crate `backtrace`, and nothing behind it.
+//! A stub of the `backtrace` crate, with only the items that glommio references.
 //!
-//! Its detector of stalls would walk the stack and read debug information; only who asks for the detector gets it, and nobody
-//! does. Without this stand-in everybody who builds the broker compiles readers of four formats of object files.
+//! glommio's stall detector would walk the stack and read debug information, but it is opt-in and never enabled here. Without this stub,
+//! every build of the broker would compile readers for four object file formats.
 //!
 //! Must never import: anything.
 
-/// A place on the stack; there never is one.
+/// A stack frame. This type is uninhabited.
 #[derive(Clone, Copy, Debug)]
 pub enum Frame {}
 
-/// A place on the stack that is kept; there never is one.
+/// A captured stack frame. This type is uninhabited.
 #[derive(Clone, Copy, Debug)]
 pub enum BacktraceFrame {}
 
-/// The places on a stack: none.
+/// A backtrace, which is always empty.
 #[derive(Clone, Debug, Default)]
 pub struct Backtrace;
 
-/// Shows `visit` every place on the stack: none.
+/// Does nothing. The real function calls `visit` for each stack frame.
 pub fn trace_unsynchronized<F: FnMut(&Frame) -> bool>(visit: F) {
     drop(visit);
 }
@@ -35,12 +35,12 @@ impl From<Vec<BacktraceFrame>> for Backtrace {
 }
 
 impl Backtrace {
-    /// Its places.
+    /// Returns the frames, of which there are none.
     #[must_use]
     pub const fn frames(&self) -> &[BacktraceFrame] {
         &[]
     }
 
-    /// Finds their names.
+    /// Does nothing. The real method resolves symbol names.
     pub const fn resolve(&mut self) {}
 }

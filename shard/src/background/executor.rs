@@ -1,8 +1,8 @@
-//! What the thread's tasks run on, and how they wait there: one executor needs io_uring, the other one nothing.
+//! The executor abstraction for the background thread's tasks. One implementation needs io_uring, and the other has no requirements.
 
 use core::time::Duration;
 
-/// A kind of task; at most one of each is under way.
+/// A kind of task. At most one of each kind runs at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Work {
     Seal,
@@ -21,39 +21,39 @@ impl Work {
         }
     }
 
-    /// Its part of the time that is left beside the loop, against those of the others.
+    /// Returns this kind's relative weight in the CPU time that the event loop leaves free.
     pub(super) const fn shares(self) -> u32 {
         match self {
-            // Somebody may be waiting for the index.
+            // A reader may be waiting for the index.
             Self::Seal => 400,
-            // Readers of a compacted topic wait for nothing, but its disk may fill up.
+            // No reader waits for compaction, but the disk may fill up without it.
             Self::Scrub | Self::Compaction => 100,
         }
     }
 }
 
-/// Runs tasks in turns on the calling thread, each kind for its share of the time.
+/// Runs tasks cooperatively on the calling thread, giving each kind its share of the time.
 pub(super) trait Executor {
     type Waiting: Waiting;
 
-    /// Until `main` has ended. What that has spawned must have ended before.
+    /// Runs until `main` completes. All tasks that it spawned must have completed by then.
     fn run(&self, main: impl Future<Output = ()>);
 
-    /// Runs a task beside the one that [`run`](Self::run) was given, which calls this.
+    /// Spawns a task. Called from the future that was passed to [`run`](Self::run).
     fn spawn(&self, work: Work, task: impl Future<Output = ()> + 'static);
 
-    /// How its tasks wait.
+    /// Returns the handle through which tasks wait.
     fn waiting(&self) -> Self::Waiting;
 }
 
 /// The only ways in which a task may wait.
 pub(super) trait Waiting: Clone + 'static {
-    /// For as long.
+    /// Sleeps for `span`.
     fn sleep(&self, span: Duration) -> impl Future<Output = ()>;
 
-    /// For others whose turn it is.
+    /// Yields to other tasks that are due to run.
     fn give_way(&self) -> impl Future<Output = ()>;
 
-    /// For a system call.
+    /// Runs a blocking system call and waits for its result.
     fn call<T: Send + 'static>(&self, call: impl FnOnce() -> T + Send + 'static) -> impl Future<Output = T>;
 }

@@ -1,7 +1,6 @@
-//! Carries the file operations of inspections and compactions out, one system call after the other.
+//! Executes the file operations of inspections and compactions, one system call at a time.
 //!
-//! Not through glommio's own files: those look for the disk's queue in sysfs, and panic where they find it described
-//! otherwise than they expect.
+//! glommio's own file types are not used: they look up the disk's queue in sysfs and panic if it is described in an unexpected way.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -17,10 +16,10 @@ use crate::effect::{FileOperation, OpenMode};
 use crate::event::{FileError, FileOutcome};
 use crate::ring::{file_error, opening_error, read_goes_on};
 
-/// As of all files of a data directory.
+/// The mode of all files in a data directory.
 const FILE_MODE: u32 = 0o640;
 
-/// A file of an inspection or a compaction, which may be open.
+/// A slot for one open file of an inspection or a compaction.
 #[derive(Debug)]
 pub(super) struct OneFile {
     direct_io: bool,
@@ -28,12 +27,12 @@ pub(super) struct OneFile {
 }
 
 impl OneFile {
-    /// None is open. With `direct_io` the page cache is bypassed.
+    /// Creates a slot with no open file. With `direct_io` the page cache is bypassed.
     pub(super) const fn new(direct_io: bool) -> Self {
         Self { direct_io, open: None }
     }
 
-    /// Does it.
+    /// Executes one file operation.
     pub(super) async fn perform(
         &mut self,
         data_directory: &Path,
@@ -99,7 +98,7 @@ fn open(path: &Path, mode: OpenMode, flags: i32) -> io::Result<File> {
     options.custom_flags(flags).open(path)
 }
 
-/// Reads until there are `length` bytes or the file ends: the kernel may give fewer at a time.
+/// Reads until `length` bytes or the end of the file, because the kernel may return short reads.
 fn read_whole(length: usize, read: impl Fn(u64, &mut [u8]) -> io::Result<usize>) -> io::Result<Bytes> {
     let mut whole: BytesMut = aligned_zeroes(length);
     let mut filled = 0;
@@ -116,7 +115,7 @@ fn read_whole(length: usize, read: impl Fn(u64, &mut [u8]) -> io::Result<usize>)
     }
 }
 
-/// What logic knows of an error; `meaning` is what the operating system's numbers say there.
+/// Converts an IO error to a `FileError`. `meaning` maps the error number for this kind of operation.
 fn reason(error: &io::Error, meaning: impl Fn(i32) -> FileError) -> FileError {
     meaning(error.raw_os_error().unwrap_or(libc::EIO))
 }

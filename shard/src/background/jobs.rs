@@ -1,4 +1,4 @@
-//! Inspections and compactions from their first file operation to their last, on either executor.
+//! Runs inspections and compactions to completion on either executor.
 
 use core::cell::RefCell;
 use core::time::Duration;
@@ -11,7 +11,7 @@ use crate::compaction::{Compaction, CompactionRequest};
 use crate::effect::FileId;
 use crate::inspection::{Inspected, Inspection, InspectionRequest};
 
-/// One inspection, from its first operation to its last, no faster than it was asked for.
+/// Runs one inspection to completion, throttled to the requested rate.
 pub(super) async fn inspect(
     request: InspectionRequest,
     orders: &Orders,
@@ -34,7 +34,7 @@ pub(super) async fn inspect(
     inspection.finish()
 }
 
-/// One compaction, likewise. What it writes is told as soon as it is there.
+/// Runs one compaction to completion, throttled to the requested rate. Each written segment is reported immediately.
 pub(super) async fn compact(
     request: CompactionRequest,
     orders: &Orders,
@@ -74,7 +74,7 @@ pub(super) async fn compact(
     }
 }
 
-/// Waits for as long as so many bytes may take, unless there is no need any more; and lets others have their turn.
+/// Sleeps for the time that `bytes` take at the given rate, unless cancelled, and then yields to other tasks.
 async fn pause_after(
     bytes: u64,
     bytes_per_second: u64,

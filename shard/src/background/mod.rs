@@ -1,9 +1,9 @@
-//! Beside the loop: inspects and compacts segments on a thread of idle priority on the same core, so that the kernel, not politeness,
-//! keeps it from delaying a produce.
+//! Inspects and compacts segments on an idle-priority thread on the shard's core, so that the kernel's scheduler, and not cooperative
+//! yielding, keeps this work from delaying a produce.
 //!
-//! Must never be waited for. The shard's loop hands requests over and is told of results by its doorbell, also when the
-//! thread dies: then what it had under way ends as unavailable. Only this folder names glommio, on which the thread's tasks run
-//! where the host allows it (`on_ring`), and in turns of their own where not (`plain`).
+//! The thread must never be waited for. The event loop submits requests, and its doorbell rings when there are results or the thread dies.
+//! In the latter case, pending work ends as unavailable. Only this directory uses glommio, which runs the thread's tasks if the host allows
+//! it (`on_ring`). Otherwise a simple executor does (`plain`).
 
 mod executor;
 mod files;
@@ -31,44 +31,44 @@ use crate::compaction::{Compacted, CompactionNews, CompactionRequest, Obstacle};
 use crate::inspection::{Inspected, InspectionKind, InspectionRequest, Unsound};
 use crate::ring::Doorbell;
 
-/// Inspections and their results under way: one of each kind.
+/// The capacity of the inspection request and result queues: one of each kind.
 const QUEUE_ROOM: usize = 2;
-/// Segments that a compaction has written and nobody has heard of; at the limit it waits.
+/// The maximum number of compacted segments that the event loop has not yet received. At the limit, compaction waits.
 const COMPACTED_ROOM: usize = 2;
 
-/// How the thread works.
+/// The configuration of the background thread.
 #[derive(Clone, Debug)]
 pub struct BackgroundConfig {
-    /// The data directory, from the root of the filesystem.
+    /// The absolute path of the data directory.
     pub data_directory: PathBuf,
-    /// Whether its files bypass the page cache, as [`probe_direct_io`](crate::ring::probe_direct_io) found out.
+    /// Whether files bypass the page cache, as determined by [`probe_direct_io`](crate::ring::probe_direct_io).
     pub direct_io: bool,
-    /// Whether it runs only where nobody else wants the core.
+    /// Whether the thread runs at idle priority, that is, only when the core is otherwise unused.
     pub is_idle: bool,
-    /// Whether it uses io_uring where that and the memory for it can be had. Without, a slow disk holds up the other kinds of work.
+    /// Whether the thread uses io_uring if that and its memory are available. Without it, a slow disk blocks the other kinds of work.
     pub on_ring: bool,
-    /// Its name, for people who look at threads.
+    /// The name of the thread.
     pub name: String,
 }
 
-/// The thread, as the shard's loop sees it: there is none before the first request, and after it has died none before the
-/// next one. Dropped, it ends the thread and waits for that, but not for long: where others want every core, idle priority
-/// may mean never, and nothing rests on what the thread does.
+/// The event loop's handle to the background thread. The thread starts with the first request and, if it dies, restarts with the next.
+/// Dropping the handle stops the thread and waits only briefly: on a busy host an idle-priority thread may never run, and nothing depends
+/// on its work.
 #[derive(Debug)]
 pub struct Background {
     config: BackgroundConfig,
     doorbell: Doorbell,
     thread: Option<Thread>,
-    /// Handed over and not yet told.
+    /// Inspections that were submitted and whose results have not been returned yet.
     under_way: Vec<InspectionRequest>,
-    /// To be told, of a thread that is gone or never came to be.
+    /// Pending results from a thread that has died or could not be started.
     ended: VecDeque<Inspected>,
-    /// The same of a compaction, one at a time.
+    /// The partition being compacted, one at a time. `compacted` holds its pending results if the thread is gone.
     compacts: Option<PartitionId>,
     compacted: VecDeque<Compacted>,
 }
 
-/// A thread that runs, or has died unheard.
+/// A thread that is running, or whose death has not been noticed yet.
 #[derive(Debug)]
 struct Thread {
     requests: Producer<InspectionRequest>,
@@ -76,21 +76,21 @@ struct Thread {
     compactions: Producer<Box<CompactionRequest>>,
     compacted: Consumer<Compacted>,
     orders: Arc<Orders>,
-    /// Ends with the thread; nothing is ever sent.
+    /// Disconnects when the thread exits. Nothing is ever sent.
     end: mpsc::Receiver<Infallible>,
     handle: JoinHandle<()>,
 }
 
-/// How long the end of the thread is waited for.
+/// How long to wait for the thread to exit.
 const END_AT_MOST: Duration = Duration::from_secs(1);
 
-/// What the loop wants of the thread besides its requests.
+/// Control flags that the event loop sets for the thread.
 #[derive(Debug, Default)]
 struct Orders {
     cancelled: [AtomicBool; 2],
     compaction_cancelled: AtomicBool,
     stop: AtomicBool,
-    /// The other way round: the thread has ended.
+    /// Set in the other direction, by the thread, when it has exited.
     is_over: AtomicBool,
 }
 
@@ -113,7 +113,7 @@ impl Orders {
 }
 
 impl Background {
-    /// Nothing is inspected yet; results will ring `doorbell`.
+    /// Creates a handle without starting the thread. Results will ring `doorbell`.
     pub const fn new(config: BackgroundConfig, doorbell: Doorbell) -> Self {
         Self {
             config,
@@ -126,10 +126,10 @@ impl Background {
         }
     }
 
-    /// Hands a request over.
+    /// Submits an inspection.
     ///
     /// # Panics
-    /// When one of its kind is under way.
+    /// Panics if an inspection of the same kind is running.
     pub fn inspect(&mut self, request: InspectionRequest) {
         let is_first = self.under_way.iter().all(|under_way| under_way.kind != request.kind);
         assert!(is_first, "one inspection of a kind at a time");
@@ -146,17 +146,17 @@ impl Background {
         }
     }
 
-    /// Ends the inspection of a kind early.
+    /// Cancels the inspection of the given kind.
     pub fn cancel(&mut self, kind: InspectionKind) {
         if let Some(thread) = &self.thread {
             thread.orders.cancelled[place(kind)].store(true, Ordering::Release);
         }
     }
 
-    /// Hands a compaction over.
+    /// Submits a compaction.
     ///
     /// # Panics
-    /// When one is under way.
+    /// Panics if a compaction is running.
     pub fn compact(&mut self, request: Box<CompactionRequest>) {
         assert_eq!(self.compacts, None, "one compaction at a time");
         self.bury();
@@ -174,14 +174,14 @@ impl Background {
         }
     }
 
-    /// Ends the compaction early.
+    /// Cancels the compaction.
     pub fn cancel_compaction(&mut self) {
         if let Some(thread) = &self.thread {
             thread.orders.compaction_cancelled.store(true, Ordering::Release);
         }
     }
 
-    /// The next word of the compaction.
+    /// Returns the compaction's next progress report.
     pub fn poll_compacted(&mut self) -> Option<Compacted> {
         self.bury();
         let next = || self.thread.as_mut()?.compacted.pop().ok();
@@ -192,7 +192,7 @@ impl Background {
         Some(compacted)
     }
 
-    /// The next inspection that has ended.
+    /// Returns the next completed inspection.
     pub fn poll(&mut self) -> Option<Inspected> {
         self.bury();
         let ended = self.ended.pop_front().or_else(|| self.thread.as_mut()?.results.pop().ok())?;
@@ -200,7 +200,7 @@ impl Background {
         Some(ended)
     }
 
-    /// Hands something over to the thread, which is started if there is none.
+    /// Calls `hand_over` with the thread, starting it if necessary, and wakes it.
     fn with_thread(&mut self, hand_over: impl FnOnce(&mut Thread)) -> io::Result<()> {
         let mut thread = match self.thread.take() {
             Some(thread) => thread,
@@ -231,10 +231,10 @@ impl Background {
         Ok(Thread { requests, results: ended, compactions, compacted, orders, end, handle })
     }
 
-    /// Takes over what a thread leaves that has ended unasked: what it had under way would never end otherwise.
+    /// Cleans up after a thread that exited unexpectedly. Collects its results and fails its pending work, which would otherwise never end.
     fn bury(&mut self) {
         let Some(mut thread) = self.thread.take_if(|thread| thread.orders.is_over()) else { return };
-        // What its executor lacked, such as a further thread, the next one does without.
+        // Run the next thread without io_uring, since that executor may have lacked a resource such as a helper thread.
         self.config.on_ring = false;
         while let Ok(inspected) = thread.results.pop() {
             self.ended.push_back(inspected);
@@ -263,7 +263,7 @@ impl Drop for Background {
         handle.thread().unpark();
         match end.recv_timeout(END_AT_MOST) {
             Err(RecvTimeoutError::Disconnected) => {
-                // What it met, it has told of itself.
+                // The thread has already logged any problem itself.
                 let _ = handle.join();
             }
             Err(RecvTimeoutError::Timeout) => {

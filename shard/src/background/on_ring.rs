@@ -1,4 +1,4 @@
-//! Tasks on glommio: their system calls are made on a thread beside, and hold up no other task.
+//! Runs tasks on glommio. Their system calls are made on a helper thread and block no other task.
 
 use core::time::Duration;
 use std::io;
@@ -8,9 +8,9 @@ use glommio::{Latency, LocalExecutor, LocalExecutorBuilder, Placement, Shares, T
 use super::executor::{Executor, Waiting, Work};
 use crate::ring::check_beside;
 
-/// Memory registered with the kernel, the least that the executor takes: files are read into memory of our own.
+/// The memory registered with the kernel. This is the executor's minimum, because files are read into our own buffers.
 const IO_MEMORY_BYTES: usize = 64 << 10;
-/// Operations on a ring: an inspection has one under way.
+/// The io_uring queue depth. An inspection has only one operation in flight.
 const RING_DEPTH: usize = 8;
 
 /// The executor, with a queue for each kind of work.
@@ -21,10 +21,10 @@ pub(super) struct OnRing {
 
 impl OnRing {
     /// # Errors
-    /// Where the host refuses io_uring or the memory for it.
+    /// Returns an error if the host denies io_uring or the memory for it.
     pub(super) fn make(name: &str) -> io::Result<Self> {
         check_beside().map_err(io::Error::other)?;
-        // Like every thread, this one and those that it will start run where the shard's does, which has started it.
+        // This thread and those that it starts inherit the CPU affinity of the shard's thread.
         let builder = LocalExecutorBuilder::new(Placement::Unbound).name(name);
         let executor = builder.io_memory(IO_MEMORY_BYTES).ring_depth(RING_DEPTH).make()?;
         let make_queue = |work: Work| {

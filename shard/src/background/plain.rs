@@ -1,4 +1,4 @@
-//! Tasks in turns on the thread itself, where io_uring or the memory for it cannot be had. A system call holds up the other tasks.
+//! Runs tasks cooperatively on the current thread, for hosts without io_uring or the memory for it. A system call blocks all other tasks.
 
 use core::cell::{Cell, RefCell};
 use core::pin::{Pin, pin};
@@ -11,7 +11,7 @@ use super::executor::{Executor, Waiting, Work};
 use crate::ring::monotonic;
 use crate::time::Mono;
 
-/// Nothing wakes a task but the time that it names whenever it waits.
+/// An executor without wakers. Whenever a task waits, it specifies the time at which to resume it.
 #[derive(Default)]
 pub(super) struct Plain {
     tasks: RefCell<Vec<Task>>,
@@ -68,12 +68,12 @@ impl Plain {
     }
 }
 
-/// When the task that runs wants to go on, once it waits.
+/// Holds the time at which the running task wants to resume when it waits.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PlainWaiting(Rc<Cell<Mono>>);
 
 impl PlainWaiting {
-    /// Lets a task go on until it waits, and says until when; `None`: it has ended.
+    /// Polls a task. Returns the time at which to resume it, or `None` if it has completed.
     fn poll(&self, task: Pin<&mut (impl Future<Output = ()> + ?Sized)>) -> Option<Mono> {
         match task.poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(()) => None,
@@ -108,24 +108,24 @@ impl Waiting for PlainWaiting {
     }
 }
 
-/// What is known of a task to tell whose turn it is.
+/// The scheduling state of a task.
 #[derive(Clone, Copy, Debug)]
 struct Turn {
     shares: u32,
-    /// The time that it had, in nanoseconds for each share.
+    /// The task's virtual run time, in nanoseconds per share.
     used: u64,
     goes_on: Mono,
 }
 
-/// Whose turn it is: that of the task that has had the least of its share.
+/// A fair scheduler that picks the task with the lowest virtual run time.
 #[derive(Clone, Copy, Debug, Default)]
 struct Turns {
-    /// What the last one had then. Who had less was waiting, and is owed nothing for that.
+    /// The virtual run time of the last task when it was picked. A task with less was sleeping and gets no credit for that.
     used: u64,
 }
 
 impl Turns {
-    /// The place of the next one; where none wants to go on, when one will.
+    /// Returns the index of the next task to run or, if none is due, the time at which one will be.
     fn next<'turn>(self, turns: impl Iterator<Item = &'turn Turn>, now: Mono) -> Result<usize, Mono> {
         let mut goes_on = Mono(u64::MAX);
         let due = turns.enumerate().filter(|(_, turn)| {

@@ -1,17 +1,17 @@
-//! Idle priority: the kernel runs such a thread only where nothing else wants the core.
+//! Sets idle priority, at which the kernel runs a thread only when nothing else needs the core.
 #![expect(unsafe_code, reason = "sched_setscheduler has no safe wrapper among our crates")]
 
 use std::io;
 
 use rustix::process::setpriority_process;
 
-/// The lowest priority of an ordinary thread (`sched(7)`): a sixtieth or so of what the others get.
+/// The lowest priority of a normal thread (`sched(7)`), with about a sixtieth of the default CPU weight.
 const NICEST: i32 = 19;
 
-/// Gives the calling thread, and those that it will start, idle priority (`sched(7)`).
+/// Gives the calling thread, and those that it starts later, idle priority (`sched(7)`).
 ///
 /// # Errors
-/// When the kernel refuses.
+/// Returns an error if the kernel refuses.
 pub fn become_idle() -> io::Result<()> {
     let parameters = libc::sched_param { sched_priority: 0 };
     // SAFETY: the call reads `parameters`, which lives through it, and concerns the calling thread alone.
@@ -19,9 +19,9 @@ pub fn become_idle() -> io::Result<()> {
     if refused == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-/// The same as far as it is allowed; people are told where none of it is.
+/// Lowers the calling thread's priority as far as is permitted. Logs a warning if it cannot be lowered at all.
 pub(super) fn step_back(name: &str) {
-    // On Linux this, too, concerns the calling thread alone.
+    // On Linux, `setpriority` also affects only the calling thread.
     let refused = become_idle().is_err().then(|| setpriority_process(None, NICEST));
     if let Some(Err(error)) = refused {
         tracing::warn!(

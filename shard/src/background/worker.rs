@@ -1,4 +1,4 @@
-//! The thread: waits for requests, and serves them on an executor.
+//! The background thread's main loop, which waits for requests and runs them on an executor.
 
 use core::cell::{Cell, RefCell};
 use core::convert::Infallible;
@@ -21,10 +21,10 @@ use crate::compaction::{Compacted, CompactionRequest};
 use crate::inspection::{Inspected, InspectionKind, InspectionRequest};
 use crate::ring::Doorbell;
 
-/// How often it is looked for further requests and orders while one is being served.
+/// The interval at which new requests and control flags are checked while a request is running.
 pub(super) const LOOK_EVERY: Duration = Duration::from_millis(10);
 
-/// What the thread is given.
+/// The state that is moved into the background thread.
 pub(super) struct Worker {
     pub(super) requests: Requests,
     pub(super) outbox: Outbox,
@@ -34,11 +34,11 @@ pub(super) struct Worker {
 }
 
 impl Worker {
-    /// Until it is told to stop, or meets a bug.
+    /// Runs until asked to stop or until a bug causes a panic.
     pub(super) fn run(self, config: &BackgroundConfig) {
         let (orders, doorbell) = (self.orders.clone(), self.outbox.doorbell.clone());
         let _end = TellEnd { orders, doorbell, _alive: self.alive.clone() };
-        // What a panic leaves behind is thrown away.
+        // Any state that a panic leaves inconsistent is dropped.
         if catch_unwind(AssertUnwindSafe(|| self.work(config))).is_err() {
             tracing::error!(name = config.name, "the thread that inspects segments stops because of a bug");
         }
@@ -49,7 +49,7 @@ impl Worker {
             return;
         }
         if config.is_idle {
-            // First, so that every thread that an executor starts inherits it.
+            // Do this first, so that every thread that an executor starts inherits the priority.
             priority::step_back(&config.name);
         }
         if config.on_ring {
@@ -77,11 +77,11 @@ impl Worker {
     }
 }
 
-/// Says that the thread has ended, however it did.
+/// A guard that signals the thread's exit, however it occurs.
 struct TellEnd {
     orders: Arc<Orders>,
     doorbell: Doorbell,
-    /// The last to be dropped.
+    /// Dropped last.
     _alive: mpsc::Sender<Infallible>,
 }
 
@@ -92,14 +92,14 @@ impl Drop for TellEnd {
     }
 }
 
-/// What the loop asks for.
+/// The queues of requests from the event loop.
 pub(super) struct Requests {
     pub(super) inspections: Consumer<InspectionRequest>,
     pub(super) compactions: Consumer<Box<CompactionRequest>>,
 }
 
 impl Requests {
-    /// Sleeps until there is one. False when the thread is to stop.
+    /// Parks until there is a request. Returns `false` if the thread must stop.
     fn wait(&self, orders: &Orders) -> bool {
         while self.inspections.is_empty() && self.compactions.is_empty() && !orders.is_stopping() {
             thread::park();
@@ -108,7 +108,7 @@ impl Requests {
     }
 }
 
-/// What has ended, on its way to the loop.
+/// The queues of results for the event loop.
 pub(super) struct Outbox {
     pub(super) inspected: Producer<Inspected>,
     pub(super) compacted: Producer<Compacted>,
@@ -116,7 +116,7 @@ pub(super) struct Outbox {
 }
 
 impl Outbox {
-    /// Whether the loop has still to hear of as much as it may.
+    /// Returns whether the queue of compaction results is full.
     pub(super) fn is_full(&self) -> bool {
         self.compacted.is_full()
     }
@@ -132,7 +132,7 @@ impl Outbox {
     }
 }
 
-/// Serves requests until none is left.
+/// Serves requests until none are left.
 async fn serve<E: Executor>(
     executor: &E,
     requests: &mut Requests,

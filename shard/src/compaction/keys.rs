@@ -1,4 +1,4 @@
-//! The last offset of each key, in bounded memory.
+//! A map from each key to its last offset, in bounded memory.
 
 use core::hash::{BuildHasherDefault, Hasher};
 use std::collections::HashMap;
@@ -6,7 +6,7 @@ use std::hash::DefaultHasher;
 
 use ringmain_wire::ids::Offset;
 
-/// Keys remembered at a time at most: what fits a table of 2^21 places, which takes 50 MiB.
+/// The maximum number of tracked keys: the capacity of a table of 2^21 slots, which takes 50 MiB.
 pub const KEYS_MAX: usize = (1 << 21) / 8 * 7;
 
 /// Digests of keys, each with the offset of the last record that has the key.
@@ -17,12 +17,12 @@ pub(super) struct KeyTable {
     latest: HashMap<Digest, Offset, BuildHasherDefault<FirstHalf>>,
 }
 
-/// 128 bits of a key: among two million keys two are alike once in 10^26 tables.
+/// A 128-bit hash of a key. With two million keys, one table in 10^26 has a collision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Digest(u64, u64);
 
 impl KeyTable {
-    /// An empty table that never takes more than `keys_max` keys, nor memory for more than the `records` that are to come.
+    /// Creates an empty table that holds at most `keys_max` keys, and allocates for no more than the expected `records`.
     pub(super) fn new(secret: u64, keys_max: usize, records: u64) -> Self {
         let capacity = usize::try_from(records).map_or(keys_max, |records| records.min(keys_max));
         Self {
@@ -32,7 +32,7 @@ impl KeyTable {
         }
     }
 
-    /// The last record of `key` so far is at `offset`. False, and nothing is noted, where there is no room for another key.
+    /// Records `offset` as the latest for `key`. Returns `false` and records nothing if the key is new and the table is full.
     pub(super) fn note(&mut self, key: &[u8], offset: Offset) -> bool {
         let digest = self.digest(key);
         if let Some(latest) = self.latest.get_mut(&digest) {
@@ -46,7 +46,7 @@ impl KeyTable {
         has_room
     }
 
-    /// Whether a later record than that at `offset` has this key.
+    /// Returns whether a record after `offset` has this key.
     pub(super) fn is_replaced(&self, key: &[u8], offset: Offset) -> bool {
         self.latest.get(&self.digest(key)).is_some_and(|&latest| latest > offset)
     }
@@ -63,7 +63,7 @@ impl KeyTable {
     }
 }
 
-/// A digest needs no further hashing: its first half serves.
+/// A hasher that returns the first half of a digest, which needs no further hashing.
 #[derive(Clone, Copy, Debug, Default)]
 struct FirstHalf(Option<u64>);
 

@@ -1,12 +1,12 @@
-//! Compaction: segments written anew without the records that a later one of the same key replaces.
+//! Log compaction: rewrites segments without the records that a later record with the same key replaces.
 //!
-//! Asked for by a shard's store, carried out beside its loop, a step at a time. Logic without IO: [`Compaction`] says which
-//! file operation comes next and is told what came of it. A pass reads the segments that were not compacted yet and notes the
-//! last offset of every key (`keys`); then it writes all segments anew, a group of neighbours at a time, with what the
-//! [`sieve`](self) lets stay. The store puts each group in the place of its sources as soon as it is on stable storage.
+//! A shard's store requests a compaction, which runs step by step off the event loop. This is logic without IO: [`Compaction`] returns the
+//! next file operation and receives its outcome. A pass reads the segments not yet compacted and records the last offset of every key
+//! (`keys`). It then rewrites all segments, one group of adjacent segments at a time, with the records that the [`sieve`](self) retains.
+//! The store replaces a group's sources as soon as its output is durable.
 //!
-//! Offsets stay as they are, and have no gaps: batches of which nothing is left become one without records that takes their
-//! offsets. Nothing else of a log's format changes for readers, checks and copies.
+//! Offsets do not change and have no gaps: batches with no remaining records are replaced by an empty batch that covers their offsets. The
+//! log format is otherwise unchanged for readers, checks and replicas.
 
 mod keys;
 mod output;
@@ -28,103 +28,103 @@ pub use keys::KEYS_MAX;
 pub use sieve::DECOMPRESSED_BYTES_MAX;
 pub use steps::Compaction;
 
-/// Segments of a partition to be compacted. One such request is under way in a shard at most.
+/// A request to compact segments of a partition. A shard runs at most one at a time.
 #[derive(Clone, Debug)]
 pub struct CompactionRequest {
-    /// Whose segments.
+    /// The partition that owns the segments.
     pub partition: PartitionId,
-    /// All that can be compacted from the partition's first segment on; none of them empty.
+    /// All compactable segments, starting with the partition's first. No group is empty.
     pub groups: Vec<CompactionGroup>,
-    /// Everything below was compacted before.
+    /// Everything below this offset has already been compacted.
     pub compacted_upto: Offset,
-    /// Batches wholly below are deleted.
+    /// Batches entirely below this offset are deleted.
     pub log_start: Offset,
-    /// Records without a value stay from here on, however old they are: some copy may not have them yet.
+    /// Tombstones at or above this offset are kept regardless of age, because a replica may not have them yet.
     pub deletions_upto: Offset,
-    /// Who led there.
+    /// The leader epochs of these offsets.
     pub epochs: EpochTable,
-    /// Where batches begin whose producers may send them again, in order: their headers stay.
+    /// The sorted base offsets of batches that their producers may resend. Their headers are kept.
     pub remembered: Vec<Offset>,
-    /// Transactions whose records go, and replace nothing. All others in these segments are committed.
+    /// Aborted transactions, whose records are removed and replace nothing. All others in these segments are committed.
     pub aborted: AbortedSet,
-    /// Nothing else goes, and all batches keep their offsets.
+    /// Remove only aborted records. All batches keep their offsets.
     pub only_aborted: bool,
-    /// The time that it is.
+    /// The current time.
     pub now: TimestampMs,
-    /// How long a record without a value stays after its first compaction, in milliseconds (`delete.retention.ms`).
+    /// How long a tombstone is kept after its first compaction, in milliseconds (`delete.retention.ms`).
     pub delete_retention_ms: u64,
-    /// Keys remembered at a time; what lies behind waits for the next pass.
+    /// The maximum number of keys tracked in one pass. Later records are left for the next pass.
     pub keys_max: usize,
-    /// Nobody can make two keys of one digest without knowing this.
+    /// The hash key. Without it, an attacker cannot construct two keys with the same digest.
     pub secret: LogSalt,
-    /// How fast files are read and written, in bytes a second.
+    /// The rate limit for reading and writing, in bytes per second.
     pub bytes_per_second: u64,
 }
 
-/// Neighbours that become one segment.
+/// Adjacent segments that are merged into one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CompactionGroup {
-    /// The segments, oldest first, each beginning where the one before ends.
+    /// The contiguous source segments, oldest first.
     pub sources: Vec<SegmentExtent>,
-    /// What it is to be called.
+    /// The name of the output segment.
     pub target: SegmentName,
 }
 
-/// Word of a compaction.
+/// A progress report from a compaction.
 #[derive(Debug)]
 pub struct Compacted {
-    /// Whose segments.
+    /// The partition being compacted.
     pub partition: PartitionId,
-    /// What has happened.
+    /// The reported event.
     pub news: CompactionNews,
 }
 
-/// What has happened in a compaction.
+/// An event in a compaction.
 #[derive(Debug)]
 pub enum CompactionNews {
-    /// A group lies on stable storage, name and all, and can take the place of its sources. More may follow.
+    /// A group's output and its directory entry are durable, so it can replace its sources. More may follow.
     Written(Box<Replacement>),
-    /// It has ended; the last word.
+    /// The compaction has ended. This is always the last event.
     Ended(Result<(), Obstacle>),
 }
 
-/// Why a compaction has ended early. What was told before stands.
+/// The reason why a compaction ended early. Segments reported earlier remain valid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Obstacle {
     /// A segment is damaged.
     Damaged {
         /// Its file, relative to the data directory.
         path: String,
-        /// Where, in bytes from its start.
+        /// The position of the damage, in bytes from the start of the segment.
         position: u64,
-        /// How.
+        /// The kind of damage.
         reason: InspectionDamage,
     },
     /// A file could not be read or written.
     Failed {
-        /// Which, relative to the data directory.
+        /// The file's path, relative to the data directory.
         path: String,
-        /// How.
+        /// The IO error.
         error: FileError,
     },
-    /// It was asked to end.
+    /// The compaction was cancelled.
     Cancelled,
-    /// Nothing can be compacted on this host.
+    /// Compaction is unavailable on this host.
     Unavailable,
 }
 
-/// A segment that was written anew.
+/// A rewritten segment.
 #[derive(Debug)]
 pub struct Replacement {
-    /// What it was made of.
+    /// The segments that it replaces.
     pub sources: Vec<SegmentExtent>,
-    /// What was made.
+    /// The new segment.
     pub segment: SegmentExtent,
-    /// Where its batches lie.
+    /// The index of the new segment.
     pub index: IndexBuilder,
-    /// Once it is in place everything below this offset is compacted; known with the last group.
+    /// Once the segment is installed, everything below this offset is compacted. Only set for the last group.
     pub compacted_upto: Option<Offset>,
-    /// Once it is in place, records without a value below this offset may be forgotten; 0 if none is.
+    /// Once the segment is installed, tombstones below this offset may have been removed. 0 if none were.
     pub forgotten_upto: Offset,
 }
 

@@ -1,4 +1,4 @@
-//! The segment that a group becomes: batches back to back, without a gap in their offsets, written in whole blocks.
+//! Builds the output segment of a group: consecutive batches with no offset gaps, written in whole blocks.
 
 use bytes::Bytes;
 use ringmain_wal::block::{BLOCK_BYTES, aligned_zeroes, round_up};
@@ -8,20 +8,20 @@ use ringmain_wire::ids::{LeaderEpoch, Offset};
 
 use super::DECOMPRESSED_BYTES_MAX;
 
-/// As many bytes are written at a time, or one batch if that is longer.
+/// The size of a write, unless a single batch is larger.
 const CHUNK_BYTES: usize = 512 << 10;
-/// Offsets that a batch can take.
+/// The maximum number of offsets that one batch can cover.
 const BLANK_OFFSETS_MAX: i64 = 1 << 31;
 
 /// A segment being written.
 #[derive(Debug, Default)]
 pub(super) struct Output {
-    /// In the file, whole blocks.
+    /// The number of bytes already written, in whole blocks.
     written_bytes: u64,
-    /// To be put behind them.
+    /// The bytes waiting to be written.
     pub(super) bytes: Vec<u8>,
     index: IndexBuilder,
-    /// Offsets of batches that are gone, to be taken by one without records.
+    /// The offset range of removed batches, to be covered by an empty batch.
     gap: Option<Gap>,
 }
 
@@ -33,7 +33,7 @@ struct Gap {
 }
 
 impl Output {
-    /// A batch with this header stood there, of which nothing is left.
+    /// Skips a batch that has no remaining records, adding its offsets to the gap.
     pub(super) fn pass(&mut self, header: &BatchHeader) {
         let (base, end, epoch) = (header.base_offset, header.next_offset(), header.leader_epoch);
         match &mut self.gap {
@@ -47,7 +47,7 @@ impl Output {
         }
     }
 
-    /// Puts a whole batch behind all others.
+    /// Appends a complete batch.
     pub(super) fn push(&mut self, batch: &[u8]) {
         self.fill_gap();
         let start = self.bytes.len();
@@ -55,17 +55,17 @@ impl Output {
         self.note(start);
     }
 
-    /// No further batch follows.
+    /// Ends the segment. No further batch follows.
     pub(super) fn end(&mut self) {
         self.fill_gap();
     }
 
-    /// Whether there is enough to be written at once.
+    /// Returns whether enough is buffered for a write.
     pub(super) fn is_due(&self) -> bool {
         self.bytes.len() >= CHUNK_BYTES
     }
 
-    /// The next whole blocks and where they belong; with `is_last` all that is left, zeroes behind it.
+    /// Returns the position and contents of the next whole blocks. With `is_last`, returns everything that is left, padded with zeroes.
     pub(super) fn take_chunk(&mut self, is_last: bool) -> (u64, Bytes) {
         let length = self.bytes.len();
         let taken = if is_last { length } else { length - length % BLOCK_BYTES };
@@ -77,7 +77,7 @@ impl Output {
         (position, chunk.freeze())
     }
 
-    /// How long the segment is, and where its batches lie.
+    /// Returns the segment's length and index.
     pub(super) fn finish(self) -> (u64, IndexBuilder) {
         (self.written_bytes, self.index)
     }

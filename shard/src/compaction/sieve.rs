@@ -1,4 +1,4 @@
-//! Which records of a batch stay, and what is left of it.
+//! Decides which records of a batch are retained, and rewrites the batch.
 
 use std::collections::BTreeSet;
 
@@ -9,41 +9,41 @@ use super::CompactionRequest;
 use super::keys::KeyTable;
 use crate::partition::transactions::AbortedSet;
 
-/// The most that a batch may decompress to. One that is longer, or garbled, has no keys for compaction and stays whole;
-/// topics that compact take none.
+/// The maximum decompressed size of a batch. Compaction cannot read the keys of a larger or malformed batch and keeps it whole. Compacted
+/// topics reject such batches.
 pub const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 
-/// Notes the last offset of every key, and then judges records by it.
+/// Records the last offset of every key, and then filters records against those offsets.
 #[derive(Debug)]
 pub(super) struct Sieve {
     keys: KeyTable,
-    /// The keys of all records below are noted, from where the pass before ended.
+    /// The keys of all records from the end of the previous pass up to this offset are recorded.
     upto: Offset,
     compacted_upto: Offset,
     log_start: Offset,
     deletions_upto: Offset,
-    /// Behind the last record without a value that went because its time had come.
+    /// The offset after the last tombstone that was removed because it expired.
     forgotten_upto: Offset,
-    /// A batch stays whose keys are not known: whatever is deleted behind it may be in there.
+    /// Whether a batch with unreadable keys was retained. It may contain the key of any later tombstone.
     has_unread: bool,
     now: TimestampMs,
-    /// What is deleted goes then, if this pass is the first that meets it.
+    /// The expiry time for tombstones that this pass is the first to see.
     delete_horizon: TimestampMs,
-    /// Which records of the batch in hand stay.
+    /// For each record of the current batch, whether it is retained.
     stays: Vec<bool>,
     aborted: AbortedSet,
-    /// Producers of whose transaction records have stayed: so does its marker.
+    /// Producers whose current transaction has retained records, so that its marker must also be retained.
     unmarked: BTreeSet<ProducerId>,
 }
 
-/// What is left of a batch.
+/// What remains of a batch after filtering.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Left {
-    /// All of it, as it was.
+    /// The whole batch, unchanged.
     Whole,
-    /// Some records: they were written behind what stood in the output.
+    /// Some records, which were appended to the output buffer.
     Part,
-    /// No record.
+    /// No records.
     Nothing,
 }
 
@@ -66,17 +66,17 @@ impl Sieve {
         }
     }
 
-    /// The keys of all records below this offset are known.
+    /// Returns the offset below which the keys of all records are known.
     pub(super) const fn upto(&self) -> Offset {
         self.upto
     }
 
-    /// Of what was written so far, records without a value may be gone below this offset.
+    /// Returns the offset below which tombstones may be missing from the output so far.
     pub(super) const fn forgotten_upto(&self) -> Offset {
         self.forgotten_upto
     }
 
-    /// Notes the keys of the next batch. False when there is no room for all: then no further batch may be noted.
+    /// Records the keys of the next batch. Returns `false` if the table is full, after which no further batch may be recorded.
     pub(super) fn note(&mut self, header: &BatchHeader, batch: &[u8]) -> bool {
         let counts =
             header.next_offset() > self.log_start && !header.is_control() && !self.aborted.has(header);
@@ -95,7 +95,7 @@ impl Sieve {
         true
     }
 
-    /// Writes what is left of a batch behind `out`, if that is a part of it.
+    /// Filters a batch. If only part of it remains, appends the rewritten batch to `out`.
     pub(super) fn sift(&mut self, header: &BatchHeader, batch: &[u8], out: &mut Vec<u8>) -> Left {
         if header.records == 0 || header.next_offset() <= self.log_start || self.aborted.has(header) {
             return Left::Nothing;
@@ -110,14 +110,14 @@ impl Sieve {
         left
     }
 
-    /// A marker that has nothing left to end goes as a record without a value does: when all copies have it, and readers have had their
-    /// time.
+    /// Filters the records of a batch. A marker whose transaction has no records left is treated as a tombstone: it is removed once all
+    /// replicas have it and the retention time has passed.
     fn sift_records(&mut self, header: &BatchHeader, batch: &[u8], out: &mut Vec<u8>) -> Left {
         let Some(reader) = opened(batch) else {
             self.has_unread |= !header.is_control();
             return Left::Whole;
         };
-        // Only what a pass has said counts: a producer may have set the bit.
+        // Only trust a horizon set by an earlier pass, because a producer may have set the bit.
         let horizon = header.delete_horizon().filter(|_| header.next_offset() <= self.compacted_upto);
         let are_deletions_due = !self.has_unread && horizon.is_some_and(|horizon| horizon <= self.now);
         let mut keeps_deletion = false;

@@ -1,4 +1,4 @@
-//! The file operations of a compaction, one after the other.
+//! The state machine that sequences the file operations of a compaction.
 
 use ringmain_wal::names::{partition_directory, segment_file_name};
 use ringmain_wal::state::SegmentExtent;
@@ -12,45 +12,45 @@ use crate::effect::{FileId, FileOperation, OpenMode, WriteSync};
 use crate::event::{FileError, FileOutcome};
 use crate::inspection::walk::{Progress, Walk};
 
-/// One partition being compacted.
+/// The state of one partition's compaction.
 #[derive(Debug)]
 pub struct Compaction {
     request: CompactionRequest,
-    /// The segment that is read, and the one that is written.
+    /// The ids of the source file and the target file.
     files: [FileId; 2],
     step: Step,
     sieve: Sieve,
-    /// The group in hand, and the source in it.
+    /// The indexes of the current group and of the current source in it.
     place: (usize, usize),
-    /// Reads that source.
+    /// The reader of the current source.
     walk: Walk,
-    /// What the group becomes; none while keys are noted.
+    /// The output of the current group. `None` while keys are being recorded.
     output: Option<Output>,
-    /// A batch that was written anew, before it is put into the output.
+    /// A scratch buffer for a rewritten batch.
     batch: Vec<u8>,
-    /// Groups that are written, to be told.
+    /// A completed group that has not been reported yet.
     written: Option<Box<Replacement>>,
     is_cancelled: bool,
-    /// Which of the files is open.
+    /// Whether each of the two files is open.
     is_open: [bool; 2],
     result: Option<Result<(), Obstacle>>,
 }
 
-/// What is to be done next, or being done.
+/// The next or current operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     OpenSource,
     ReadSource,
     CloseSource,
     OpenTarget,
-    /// Some of the output, and reading goes on; or the last of it.
+    /// Write part of the output and continue reading, or write the last part.
     Write {
         is_last: bool,
     },
     Sync,
     CloseTarget,
     SyncDirectory,
-    /// The result is known: what is open is closed.
+    /// The result is known. Close the files that are still open.
     CloseLeft,
     Done,
 }
@@ -59,10 +59,10 @@ const SOURCE: usize = 0;
 const TARGET: usize = 1;
 
 impl Compaction {
-    /// Of the segments asked for. `files` are the numbers of the two files that are open at a time.
+    /// Creates a compaction of the requested segments. `files` are the ids of the two files that are open at a time.
     ///
     /// # Panics
-    /// When there are no segments.
+    /// Panics if there are no segments.
     pub fn new(request: CompactionRequest, files: [FileId; 2]) -> Self {
         let last = request.groups.iter().flat_map(|group| &group.sources).last();
         let end = last.expect("a compaction has segments").end;
@@ -85,12 +85,12 @@ impl Compaction {
         compaction
     }
 
-    /// Ends it as soon as its files are closed.
+    /// Cancels the compaction. It ends as soon as its files are closed.
     pub fn cancel(&mut self) {
         self.is_cancelled = true;
     }
 
-    /// Bytes that the next operation reads or writes, for whoever slows it down.
+    /// Returns the number of bytes that the next operation reads or writes, for throttling.
     pub fn next_bytes(&self) -> u64 {
         match (self.step, &self.output) {
             (Step::ReadSource, _) => self.walk.next_bytes(),
@@ -99,9 +99,9 @@ impl Compaction {
         }
     }
 
-    /// The next operation; nothing else may be under way. None once it is done.
+    /// Returns the next operation, or `None` when done. No other operation may be in flight.
     pub fn poll(&mut self) -> Option<FileOperation> {
-        // Once it is done, its result may have been told: it ends only once.
+        // Once done, the result may already have been reported, and the compaction must not end twice.
         if self.is_cancelled && self.result.is_none() && self.step != Step::Done {
             self.step = self.end(Err(Obstacle::Cancelled));
         }
@@ -134,7 +134,7 @@ impl Compaction {
         })
     }
 
-    /// The operation ended. What is written may be told after that.
+    /// Handles the outcome of the operation. A completed group may be ready to report afterwards.
     pub fn handle(&mut self, outcome: Result<FileOutcome, FileError>) {
         let outcome = if self.step == Step::ReadSource { self.walk.gather(outcome) } else { Some(outcome) };
         let outcome = match outcome {
@@ -177,7 +177,7 @@ impl Compaction {
         };
     }
 
-    /// Word of a group that is written; of the end once nothing is left to be done.
+    /// Returns the report for a completed group, or for the end once nothing is left to do.
     pub fn poll_news(&mut self) -> Option<Compacted> {
         let news = match self.written.take() {
             Some(written) => CompactionNews::Written(written),
@@ -215,7 +215,7 @@ impl Compaction {
                 let path = self.source_path();
                 self.end(Err(Obstacle::Damaged { path, position, reason }))
             }
-            // What is read behind the last key that there was room for tells nothing more.
+            // The key table is full, so reading further is pointless.
             _ if !has_room => Step::CloseSource,
             Progress::More if self.output.as_ref().is_some_and(Output::is_due) => {
                 Step::Write { is_last: false }
@@ -225,7 +225,7 @@ impl Compaction {
         }
     }
 
-    /// What follows the source in hand.
+    /// Returns the step that follows the current source.
     fn next_source(&mut self) -> Step {
         let (group, source) = self.place;
         let next = (group, source + 1);
@@ -235,7 +235,7 @@ impl Compaction {
         }
         if next.1 < self.request.groups[group].sources.len() {
             self.read(next);
-            // Many small sources are as much to remember as a large one.
+            // Many small sources buffer as much output as one large source.
             let is_due = self.output.as_ref().is_some_and(Output::is_due);
             return if is_due { Step::Write { is_last: false } } else { Step::OpenSource };
         }
@@ -244,7 +244,7 @@ impl Compaction {
         Step::Write { is_last: true }
     }
 
-    /// Notes the keys of the next source from `place` on that was not compacted, or begins to write.
+    /// Starts recording the keys of the next uncompacted source from `place` on, or starts writing if there is none.
     fn note_from(&mut self, (mut group, mut source): (usize, usize)) -> Step {
         while let Some(in_hand) = self.request.groups.get(group) {
             match in_hand.sources.get(source) {
@@ -259,7 +259,7 @@ impl Compaction {
         self.begin_group(0)
     }
 
-    /// Writes a group anew if any of its records can be judged.
+    /// Starts rewriting a group if any of its records are covered by the key table.
     fn begin_group(&mut self, group: usize) -> Step {
         if !self.is_judged(group) {
             return self.end(Ok(()));
@@ -274,7 +274,7 @@ impl Compaction {
         group.is_some_and(|group| group.sources[0].base < self.sieve.upto())
     }
 
-    /// The group in hand lies on stable storage.
+    /// Completes the current group, whose output is now durable.
     fn finish_group(&mut self) -> Step {
         let (group, _) = self.place;
         let (bytes, index) = self.output.take().expect("a group was written").finish();
@@ -321,7 +321,7 @@ impl Compaction {
             _ => self.target_path(),
         };
         match self.step {
-            // Whatever came of it, it is not open any more.
+            // The file is closed even if closing it failed.
             Step::CloseSource => self.is_open[SOURCE] = false,
             Step::CloseTarget => self.is_open[TARGET] = false,
             Step::CloseLeft => self.is_open = [false; 2],
@@ -340,7 +340,7 @@ impl Compaction {
     }
 }
 
-/// Whether its producer may send this batch again: copies that are made of this log have to know it.
+/// Returns whether the producer may resend this batch. Replicas built from this log must then know about it.
 fn is_remembered(header: &BatchHeader, remembered: &[Offset]) -> bool {
     header.is_idempotent() && remembered.binary_search(&header.base_offset).is_ok()
 }

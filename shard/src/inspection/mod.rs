@@ -1,9 +1,9 @@
-//! Inspections: a segment that grows no more is read whole, every batch of it proved, and its index file made to agree.
+//! Segment inspection: reads a closed segment in full, verifies every batch, and brings its index file up to date.
 //!
-//! Asked for by a shard's store, carried out beside its loop, a step at a time. Logic without IO: [`Inspection`] says
-//! which file operation comes next and is told what came of it. One kind of work serves three purposes: a segment is
-//! *sealed* by its first inspection, which writes the index; a missing or damaged index is *rebuilt* by another; and the
-//! *scrub* is all of them again, over and over, so that rot is found before a reader meets it.
+//! A shard's store requests an inspection, which runs step by step off the event loop. This is logic without IO: [`Inspection`] returns the
+//! next file operation and receives its outcome. The same work serves three purposes. The first inspection *seals* a segment by writing its
+//! index. A later one *rebuilds* a missing or damaged index. The *scrub* inspects all segments repeatedly, to find corruption before a
+//! reader does.
 
 mod steps;
 pub(crate) mod walk;
@@ -20,105 +20,106 @@ use crate::partition::epochs::EpochTable;
 
 pub use steps::Inspection;
 
-/// Why a segment is inspected. At most one inspection of each kind is under way in a shard.
+/// The reason for an inspection. A shard runs at most one inspection of each kind at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum InspectionKind {
-    /// Its index file is missing: somebody may be waiting for faster reads.
+    /// The index file is missing, and a reader may be waiting for faster reads.
     Seal,
-    /// It was long ago.
+    /// The last inspection was long ago.
     Scrub,
 }
 
-/// A segment to be inspected.
+/// A request to inspect a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InspectionRequest {
-    /// Why.
+    /// The reason for the inspection.
     pub kind: InspectionKind,
-    /// Whose segment.
+    /// The partition that owns the segment.
     pub partition: PartitionId,
-    /// As much of it as counts.
+    /// The valid range of the segment.
     pub extent: SegmentExtent,
-    /// Who led there: no batch's checksum covers the leader epoch that it names.
+    /// The expected leader epochs. A batch's checksum does not cover its leader epoch.
     pub epochs: EpochTable,
-    /// How fast it is read, in bytes a second.
+    /// The read rate limit, in bytes per second.
     pub bytes_per_second: u64,
 }
 
 impl InspectionRequest {
-    /// The segment's file, relative to the data directory.
+    /// Returns the path of the segment's file, relative to the data directory.
     pub fn path(&self) -> String {
         segment_file_name(self.partition, self.extent.name())
     }
 
-    /// Its index file, relative to the data directory.
+    /// Returns the path of its index file, relative to the data directory.
     pub fn index_path(&self) -> String {
         index_file_name(self.partition, self.extent.name())
     }
 }
 
-/// The end of an inspection.
+/// A completed inspection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Inspected {
-    /// What was asked for.
+    /// The original request.
     pub request: InspectionRequest,
-    /// What was found.
+    /// The result of the inspection.
     pub result: Result<Sound, Unsound>,
 }
 
-/// Every batch of the segment is what was appended, and its index file agrees.
+/// The result for an intact segment: every batch is as it was appended, and the index file matches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sound {
-    /// The index file was missing, damaged, of a time before a truncation, or had the times that headers say, and was written.
+    /// Whether the index file was rewritten, because it was missing or damaged, predated a truncation, or had timestamps taken from batch
+    /// headers.
     pub index_was_written: bool,
-    /// What was wrong with the one that was there.
+    /// The damage in the previous index file, if any.
     pub index_damage: Option<IndexDamage>,
-    /// The newest time of its records.
+    /// The newest timestamp of the segment's records.
     pub newest: TimestampMs,
 }
 
-/// Why a segment cannot be called sound.
+/// The reason why a segment could not be confirmed as intact.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Unsound {
-    /// It is damaged.
+    /// The segment is damaged.
     Damaged {
-        /// Where, in bytes from its start.
+        /// The position of the damage, in bytes from the start of the segment.
         position: u64,
-        /// How.
+        /// The kind of damage.
         reason: InspectionDamage,
     },
-    /// Every batch is intact, and still the segment's checksum is not the one that its index file says: what no batch's own
-    /// checksum covers has changed, nobody knows where.
+    /// Every batch is intact, but the segment's checksum differs from the one in its index file. Bytes that no batch checksum covers have
+    /// changed, at an unknown position.
     Changed {
-        /// The checksum as it is now.
+        /// The current checksum.
         found: u32,
-        /// As it was when the segment was sealed.
+        /// The checksum when the segment was sealed.
         sealed: u32,
     },
     /// A file could not be read or written.
     Failed {
-        /// Which, relative to the data directory.
+        /// The file's path, relative to the data directory.
         path: String,
-        /// How.
+        /// The IO error.
         error: FileError,
     },
-    /// It was asked to end.
+    /// The inspection was cancelled.
     Cancelled,
-    /// Nothing can be inspected on this host.
+    /// Inspection is unavailable on this host.
     Unavailable,
 }
 
-/// How a segment is damaged.
+/// The kind of damage in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InspectionDamage {
-    /// A batch is not what it should be.
+    /// A batch is invalid.
     Segment(SegmentDamage),
-    /// A batch names another leader epoch than led where it was appended.
+    /// A batch's leader epoch differs from the epoch in which its offset was appended.
     Epoch {
-        /// The batch.
+        /// The batch's base offset.
         offset: Offset,
-        /// The epoch that it names.
+        /// The epoch in the batch.
         found: LeaderEpoch,
-        /// The one that led there.
+        /// The expected epoch.
         led: LeaderEpoch,
     },
 }
@@ -137,7 +138,7 @@ impl fmt::Display for InspectionDamage {
     }
 }
 
-/// The offset range that an inspection is about, for messages.
+/// Formats the segment's path and offset range, for messages.
 impl fmt::Display for InspectionRequest {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let SegmentExtent { base, end: Offset(end), .. } = self.extent;

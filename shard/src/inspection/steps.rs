@@ -1,4 +1,4 @@
-//! The file operations of an inspection, one after the other.
+//! The state machine that sequences the file operations of an inspection.
 
 use bytes::Bytes;
 use ringmain_wal::block::{aligned_zeroes, round_up};
@@ -9,20 +9,20 @@ use super::{Inspected, InspectionRequest, Sound, Unsound};
 use crate::effect::{FileId, FileOperation, OpenMode, WriteSync};
 use crate::event::{FileError, FileOutcome};
 
-/// One segment being inspected.
+/// The state of one segment's inspection.
 #[derive(Debug)]
 pub struct Inspection {
     request: InspectionRequest,
     file: FileId,
     step: Step,
-    /// The index file as it was found; empty where there was none.
+    /// The contents of the existing index file. Empty if there was none.
     index: Bytes,
     walk: Walk,
     is_cancelled: bool,
     result: Option<Result<Sound, Unsound>>,
 }
 
-/// What is to be done next, or being done.
+/// The next or current operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     OpenIndex,
@@ -31,17 +31,17 @@ enum Step {
     OpenSegment,
     ReadSegment,
     CloseSegment,
-    /// The index file is to be made anew.
+    /// Open the index file to rewrite it.
     ReplaceIndex,
     WriteIndex,
     SyncIndex,
-    /// The result is known.
+    /// The result is known. Close the open file.
     CloseLast,
     Done,
 }
 
 impl Inspection {
-    /// Of the segment asked for. `file` is the number of the one file that is open at a time.
+    /// Creates an inspection of the requested segment. `file` is the id of the one file that is open at a time.
     pub fn new(request: InspectionRequest, file: FileId) -> Self {
         Self {
             walk: Walk::of(request.extent, request.epochs.clone()),
@@ -54,17 +54,17 @@ impl Inspection {
         }
     }
 
-    /// Ends it as soon as its file is closed.
+    /// Cancels the inspection. It ends as soon as its file is closed.
     pub fn cancel(&mut self) {
         self.is_cancelled = true;
     }
 
-    /// Bytes that the next operation reads, for whoever slows it down.
+    /// Returns the number of bytes that the next operation reads, for throttling.
     pub fn next_bytes(&self) -> u64 {
         if self.step == Step::ReadSegment { self.walk.next_bytes() } else { 0 }
     }
 
-    /// The next operation; nothing else may be under way. None once it is done.
+    /// Returns the next operation, or `None` when done. No other operation may be in flight.
     pub fn poll(&mut self) -> Option<FileOperation> {
         self.heed_cancellation();
         let file = self.file;
@@ -85,12 +85,12 @@ impl Inspection {
         })
     }
 
-    /// The operation ended.
+    /// Handles the outcome of the operation.
     pub fn handle(&mut self, outcome: Result<FileOutcome, FileError>) {
         let outcome = if self.step == Step::ReadSegment { self.walk.gather(outcome) } else { Some(outcome) };
         let Some(outcome) = outcome else { return };
         self.step = match (self.step, outcome) {
-            // Whatever is wrong with the index file, it is made anew, and tells more if that fails.
+            // An index file with any problem is rewritten. If that fails too, its error is more informative.
             (Step::OpenIndex, Err(_)) => Step::OpenSegment,
             (Step::OpenIndex, Ok(_)) => Step::ReadIndex,
             (Step::ReadIndex, outcome) => {
@@ -116,10 +116,10 @@ impl Inspection {
         };
     }
 
-    /// What it found.
+    /// Returns the result.
     ///
     /// # Panics
-    /// Unless it is done.
+    /// Panics if the inspection is not done.
     pub fn finish(self) -> Inspected {
         assert_eq!(self.step, Step::Done, "an inspection is asked for its result when it is done");
         Inspected { request: self.request, result: self.result.expect("it is done with a result") }
@@ -146,7 +146,7 @@ impl Inspection {
         Sound { index_was_written, index_damage, newest: self.walk.footer().max_timestamp }
     }
 
-    /// What the index file says of the segment, against what was found.
+    /// Compares the index file with the scanned segment.
     fn judge_index(&self) -> Judgement {
         let found = self.walk.footer();
         match self.index_found() {
@@ -163,9 +163,9 @@ impl Inspection {
         }
     }
 
-    /// The index file, or what is wrong with it: nothing where there is none.
+    /// Decodes the existing index file. The error is `None` if there is no index.
     fn index_found(&self) -> Result<(Index, ringmain_wal::segment::IndexFooter), Option<IndexDamage>> {
-        // A file that was made and not written before a crash has no bytes, or zeroes.
+        // A file that was created but not written before a crash is empty or all zeroes.
         if self.index.iter().all(|&byte| byte == 0) {
             return Err(None);
         }
@@ -196,11 +196,11 @@ impl Inspection {
     }
 }
 
-/// What becomes of an index file.
+/// The result of comparing an index file with its segment.
 enum Judgement {
     Agrees,
     ToBeWritten,
-    /// It is intact and disagrees with intact batches.
+    /// The index and all batches are intact, but they disagree.
     SegmentChanged {
         found: u32,
         sealed: u32,

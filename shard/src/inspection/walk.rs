@@ -1,4 +1,4 @@
-//! Proves the batches of a segment, piece by piece, and indexes them on the way.
+//! Verifies the batches of a segment chunk by chunk, and builds their index.
 
 use std::sync::Arc;
 
@@ -16,47 +16,47 @@ use crate::event::{FileError, FileOutcome};
 use crate::gathering::{Gathering, Wanted};
 use crate::partition::epochs::EpochTable;
 
-/// Bytes read at a time, unless a batch is longer.
+/// The size of a read, unless a batch is larger.
 const PIECE_BYTES: usize = 1 << 20;
-/// The longest batch there can be; one that claims more is damaged.
+/// The maximum size of a batch. One that claims to be larger is damaged.
 const BATCH_BYTES_MAX: usize = 64 << 20;
 
-/// How far the proof of a segment has come.
+/// The progress of verifying a segment.
 #[derive(Debug)]
 pub(crate) struct Walk {
     extent: SegmentExtent,
     epochs: EpochTable,
-    /// Read and not yet proved, from `position` on: the beginning of a batch.
+    /// Bytes from `position` on that were read but not yet verified: the start of a batch.
     unproved: Vec<u8>,
-    /// Everything before is proved, in bytes from the segment's start.
+    /// The end of the verified data, in bytes from the start of the segment.
     position: u64,
-    /// The offset behind the last batch proved.
+    /// The offset after the last verified batch.
     expected: Offset,
-    /// Of what is proved.
+    /// The checksum of the verified data.
     crc: u32,
     max_timestamp: TimestampMs,
     index: IndexBuilder,
-    /// Bytes that the next piece has to bring.
+    /// The number of unverified bytes needed after the next read to make progress.
     needed_bytes: usize,
-    /// Where its batches lie in a file that it shares, once that is known.
+    /// For a linked segment, the locations of its batches in the file, once known.
     part: Option<Arc<Part>>,
-    /// The next piece out of such a file, and the number of its operation under way.
+    /// For a linked segment, the read of the next chunk and the number of its in-flight operation.
     gathering: Option<(Gathering, usize)>,
 }
 
-/// What a piece came to.
+/// The result of processing a chunk.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Progress {
-    /// Further pieces are needed.
+    /// More chunks are needed.
     More,
-    /// All that counts is proved.
+    /// The whole valid range is verified.
     Whole,
-    /// There is damage.
+    /// Damage was found.
     Damaged { position: u64, reason: InspectionDamage },
 }
 
 impl Walk {
-    /// Of a segment in which `epochs` led.
+    /// Starts verifying a segment whose leader epochs are `epochs`.
     pub(crate) fn of(extent: SegmentExtent, epochs: EpochTable) -> Self {
         Self {
             extent,
@@ -73,12 +73,12 @@ impl Walk {
         }
     }
 
-    /// Bytes that the next operation counts for, for whoever slows it down.
+    /// Returns the number of bytes to charge for the next operation, for throttling.
     pub(crate) fn next_bytes(&self) -> u64 {
         if self.gathering.is_some() { 0 } else { self.next_read().1.into() }
     }
 
-    /// The next read of its file, which is open as `file`. What comes of it is [gathered](Self::gather).
+    /// Returns the next read of the segment's file, which is open as `file`. Its outcome must be [gathered](Self::gather).
     pub(crate) fn poll(&mut self, partition: PartitionId, file: FileId) -> FileOperation {
         let (position, length) = self.next_read();
         let Some(shared) = self.extent.shared else { return FileOperation::Read { file, position, length } };
@@ -90,7 +90,7 @@ impl Walk {
         operation
     }
 
-    /// What came of that read, as it would have on a file of its own; none while a piece needs further reads.
+    /// Returns the outcome of the read as if the segment had its own file, or `None` if the chunk needs further reads.
     pub(crate) fn gather(
         &mut self,
         outcome: Result<FileOutcome, FileError>,
@@ -101,7 +101,7 @@ impl Walk {
         Some(read.map(FileOutcome::Read))
     }
 
-    /// The whole blocks that come next: position and length, in bytes.
+    /// Returns the position and length in bytes of the next block-aligned read.
     fn next_read(&self) -> (u64, u32) {
         let end = self.position + self.unproved.len() as u64;
         let position = end - end % BLOCK_BYTES as u64;
@@ -112,7 +112,7 @@ impl Walk {
         (position, u32::try_from(length).expect("a piece is a batch and a block at most"))
     }
 
-    /// Takes what that read gave, and shows every batch to `visit` that is proved.
+    /// Processes the data of a read, and calls `visit` for each verified batch.
     pub(crate) fn handle_read(
         &mut self,
         read: &[u8],
@@ -132,7 +132,7 @@ impl Walk {
         progress
     }
 
-    /// What an index file says of what is proved.
+    /// Returns the index footer for the verified data.
     pub(crate) fn footer(&self) -> IndexFooter {
         IndexFooter {
             segment_bytes: self.position,
@@ -142,12 +142,12 @@ impl Walk {
         }
     }
 
-    /// Where the batches lie that are proved.
+    /// Returns the index of the verified batches.
     pub(crate) fn index(&self) -> &Index {
         self.index.index()
     }
 
-    /// Proves the batches at the front of `bytes`, and says how many bytes they are.
+    /// Verifies the batches at the front of `bytes`. Returns their total size and the progress.
     fn prove(
         &mut self,
         bytes: &[u8],
@@ -178,14 +178,14 @@ impl Walk {
         (proved_bytes, Progress::Whole)
     }
 
-    /// As for reads: nothing is known of what was appended before the first epoch that is.
+    /// Checks a batch's leader epoch. As for reads, offsets before the first known epoch are not checked.
     fn epoch_damage(&self, header: &BatchHeader) -> Option<InspectionDamage> {
         let (offset, found) = (header.base_offset, header.leader_epoch);
         let led = self.epochs.at(offset).filter(|&led| led != found)?;
         Some(InspectionDamage::Epoch { offset, found, led })
     }
 
-    /// What the end of a scan means.
+    /// Converts the end of a scan to a progress value.
     fn scanned(&mut self, scan: &Scan<'_>, is_cut_short: bool) -> Progress {
         let position = self.position + scan.consumed_bytes() as u64;
         let needed_bytes = match scan.end().expect("a scan that gives no more batches has ended") {
@@ -212,7 +212,7 @@ fn damaged(position: u64, reason: SegmentDamage) -> Progress {
     Progress::Damaged { position, reason: InspectionDamage::Segment(reason) }
 }
 
-/// A batch that goes on behind the segment's end, where a segment ends with a batch even when it was cut.
+/// Returns the damage for a batch that extends past the segment's end. A segment ends at a batch boundary even after truncation.
 fn misplaced(header: &BatchHeader, position: u64) -> Progress {
     let error = BatchError::OffsetRange {
         base_offset: header.base_offset.get(),

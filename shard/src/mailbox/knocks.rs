@@ -1,15 +1,15 @@
-//! Who has sent a shard something: it looks into their queues and no others, however many shards there are.
+//! Tracks which shards have sent messages to a shard, so that it checks only their queues, however many shards there are.
 
 use core::sync::atomic::{AtomicU64, Ordering};
 
 const BITS: usize = u64::BITS as usize;
 
-/// On its own pair of cache lines, as it is written by many cores.
+/// Aligned to its own pair of cache lines, because many cores write to it.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 struct Word(AtomicU64);
 
-/// A bit for each sender, set after its push and cleared before the receiver's look: no message is left without either to come.
+/// One bit per sender, set after its push and cleared before the receiver checks the queue, so that no message is missed.
 #[derive(Debug)]
 pub(super) struct Knocks(Box<[Word]>);
 
@@ -26,7 +26,7 @@ impl Knocks {
         self.0.iter().any(|Word(word)| word.load(Ordering::Relaxed) != 0)
     }
 
-    /// Tells who has knocked since the last time.
+    /// Clears the bits, and calls the closure for each sender that has signalled since the last call.
     pub(super) fn take(&self, mut tell: impl FnMut(usize)) {
         for (place, Word(word)) in self.0.iter().enumerate() {
             let mut bits =

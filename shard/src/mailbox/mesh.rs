@@ -10,10 +10,10 @@ use super::knocks::Knocks;
 use super::sleep::SleepFlag;
 use super::way::{Entrance, Exit, way};
 
-/// Mailboxes of `shards` shards, in the order of their ids, with room for at least `capacity` messages on each way.
+/// Creates the mailboxes of `shards` shards, ordered by id. Each queue holds at least `capacity` messages.
 ///
 /// # Panics
-/// When there is no shard, more than `u16::MAX`, or no capacity.
+/// Panics if `shards` is zero or exceeds `u16::MAX`, or if `capacity` is zero.
 pub fn mesh<M>(shards: usize, capacity: usize) -> Vec<Mailbox<M>> {
     assert!(capacity > 0, "a queue without room never delivers");
     let count = u16::try_from(shards).expect("a node has fewer shards than a ShardId can name");
@@ -44,44 +44,44 @@ pub fn mesh<M>(shards: usize, capacity: usize) -> Vec<Mailbox<M>> {
     mailboxes
 }
 
-/// One shard's end of all queues. Made by the main thread, then owned by the shard's.
+/// One shard's end of all queues. Created by the main thread, then owned by the shard's thread.
 pub struct Mailbox<M> {
     shard: ShardId,
-    /// By receiver; none to itself.
+    /// Indexed by receiver. `None` for this shard.
     outgoing: Vec<Option<Entrance<M>>>,
-    /// By sender; none from itself.
+    /// Indexed by sender. `None` for this shard.
     incoming: Vec<Option<Exit<M>>>,
     flags: Arc<[SleepFlag]>,
-    /// Who was sent something and has not been looked at by [`Mailbox::next_wake`] since.
+    /// The shards that were sent a message and that [`Mailbox::next_wake`] has not checked since.
     mailed: Vec<ShardId>,
-    /// By receiver.
+    /// Indexed by receiver.
     knocks: Arc<[Knocks]>,
-    /// Senders whose queues may have something. They take turns, so that a busy one does not starve the others.
+    /// Senders whose queues may be non-empty. They are served round-robin, so that a busy one does not starve the others.
     line: VecDeque<usize>,
-    /// By sender.
+    /// Whether each sender is in `line`.
     is_in_line: Vec<bool>,
-    /// Turns before those get in line who have knocked meanwhile.
+    /// The number of queue checks left before newly signalled senders are added to `line`.
     turns_left: usize,
 }
 
 impl<M> Mailbox<M> {
-    /// Whose it is.
+    /// Returns the shard that owns this mailbox.
     pub const fn shard(&self) -> ShardId {
         self.shard
     }
 
-    /// How many shards there are, this one included.
+    /// Returns the number of shards, including this one.
     pub const fn shards(&self) -> usize {
         self.outgoing.len()
     }
 
-    /// Hands `mail` to shard `to`. [`next_wake`](Self::next_wake) says afterwards whether it must be woken.
+    /// Sends `mail` to shard `to`. [`next_wake`](Self::next_wake) then says whether that shard must be woken.
     ///
     /// # Errors
-    /// Gives the message back when the queue is full, or when the receiver is gone for good.
+    /// Returns the message if the queue is full or the receiver has been dropped.
     ///
     /// # Panics
-    /// When `to` is this shard or none.
+    /// Panics if `to` is this shard or does not exist.
     pub fn send(&mut self, to: ShardId, mail: M) -> Result<(), SendError<M>> {
         let place = usize::from(to.get());
         let entrance = self.outgoing[place].as_mut().expect("a shard sends itself no mail");
@@ -96,8 +96,8 @@ impl<M> Mailbox<M> {
         Ok(())
     }
 
-    /// The next shard that must be woken because it slept when its mail came. To be called until it gives none, after
-    /// the last [`send`](Self::send) of a turn; a shard named once is not named again for the same sleep.
+    /// Returns the next shard that must be woken because it was asleep when its message was sent. Call this until it returns `None`, after
+    /// the last [`send`](Self::send) of an iteration. A shard is returned only once per sleep.
     pub fn next_wake(&mut self) -> Option<ShardId> {
         while let Some(to) = self.mailed.pop() {
             if self.flags[usize::from(to.get())].should_wake() {
@@ -107,7 +107,7 @@ impl<M> Mailbox<M> {
         None
     }
 
-    /// The next message and who sent it, taking turns between the senders.
+    /// Returns the next message and its sender, serving the senders round-robin.
     pub fn receive(&mut self) -> Option<(ShardId, M)> {
         loop {
             if self.turns_left == 0 {
@@ -131,18 +131,18 @@ impl<M> Mailbox<M> {
         }
     }
 
-    /// Whether [`receive`](Self::receive) may give something. Once that has given nothing, this says so until more is sent.
+    /// Returns whether [`receive`](Self::receive) may return a message. Once that has returned `None`, this is `false` until more is sent.
     pub fn has_mail(&self) -> bool {
         let has_some = |&from: &usize| self.incoming[from].as_ref().is_some_and(|exit| !exit.is_empty());
         self.knocks[usize::from(self.shard.get())].is_any() || self.line.iter().any(has_some)
     }
 
-    /// Announces sleep; look at [`has_mail`](Self::has_mail) afterwards and sleep only if there is none.
+    /// Announces that the shard is about to sleep. Check [`has_mail`](Self::has_mail) afterwards and sleep only if there is no mail.
     pub fn prepare_sleep(&self) {
         self.flags[usize::from(self.shard.get())].prepare_sleep();
     }
 
-    /// Takes the announcement back, after sleep or instead of it.
+    /// Withdraws the announcement, after sleeping or instead of it.
     pub fn stay_awake(&self) {
         self.flags[usize::from(self.shard.get())].stay_awake();
     }
@@ -154,10 +154,10 @@ impl<M> fmt::Debug for Mailbox<M> {
     }
 }
 
-/// Why a message was not sent; carries it back.
+/// The reason why a message was not sent. Contains the message.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum SendError<M> {
-    /// The queue has no room now.
+    /// The queue is currently full.
     Full(M),
     /// The receiving shard has ended.
     Gone(M),

@@ -1,14 +1,14 @@
-//! How shards talk: a bounded queue between every ordered pair of them, and a wake-up that is sent only to a sleeper.
+//! Cross-shard messaging: a bounded queue for every ordered pair of shards, and a wake-up that is sent only to a sleeping shard.
 //!
-//! Nothing here blocks or enters the kernel. Whoever carries a shard's effects out sends the wake-ups that
-//! [`Mailbox::next_wake`] asks for, by whatever means it sleeps with.
+//! Nothing here blocks or makes a system call. The executor of a shard's effects sends the wake-ups that [`Mailbox::next_wake`] requests,
+//! using the mechanism that matches how it sleeps.
 
 mod knocks;
 mod mesh;
 mod sleep;
 mod way;
 
-/// What [`SleepFlag`] is made of. `tests/mailbox_loom.rs` compiles its file again, with loom's in their place.
+/// The atomics that [`SleepFlag`] uses. `tests/mailbox_loom.rs` compiles its file again with loom's atomics instead.
 mod atomics {
     pub(super) use core::sync::atomic::{AtomicBool, Ordering, fence};
 }

@@ -1,16 +1,16 @@
-//! Sleep and wake without a lost wake-up, and without a wake-up for one who is awake.
+//! A sleep protocol that neither loses a wake-up nor wakes a shard that is awake.
 
 use super::atomics::{AtomicBool, Ordering, fence};
 
-/// Tells senders whether a shard sleeps. Owned by the mesh, written by the sleeper and by whoever wakes it.
+/// Tells senders whether a shard is asleep. Owned by the mesh, and written by the sleeper and by the sender that wakes it.
 ///
-/// The sleeper: [`prepare_sleep`](Self::prepare_sleep), look at every queue once more, then either sleep or not, then
-/// [`stay_awake`](Self::stay_awake). The sender: push, then [`should_wake`](Self::should_wake), then wake if told so.
-/// Of the sleeper's store and the sender's push at least one is seen by the other side, because a sequentially
-/// consistent fence stands between each side's store and its load. `tests/mailbox_loom.rs` checks every interleaving,
-/// and that neither fence nor the second look can be left out.
+/// The sleeper calls [`prepare_sleep`](Self::prepare_sleep), checks every queue once more, sleeps if they are empty, and calls
+/// [`stay_awake`](Self::stay_awake). The sender pushes, calls [`should_wake`](Self::should_wake), and wakes the shard if that returns
+/// `true`. At least one of the sleeper's store and the sender's push is visible to the other side, because each side has a sequentially
+/// consistent fence between its store and its load. `tests/mailbox_loom.rs` checks every interleaving, and that both fences and the second
+/// check are necessary.
 ///
-/// On its own pair of cache lines: the flags of all shards lie side by side and are written by different cores.
+/// Aligned to its own pair of cache lines, because the flags of all shards are adjacent and are written by different cores.
 #[derive(Debug)]
 #[repr(align(128))]
 pub struct SleepFlag {
@@ -18,23 +18,23 @@ pub struct SleepFlag {
 }
 
 impl SleepFlag {
-    /// Of a shard that is awake.
+    /// Creates the flag of a shard that is awake.
     pub fn awake() -> Self {
         Self { asleep: AtomicBool::new(false) }
     }
 
-    /// Announces sleep. The caller looks at its queues after this and sleeps only if they are empty.
+    /// Announces sleep. The caller must then check its queues and sleep only if they are empty.
     pub fn prepare_sleep(&self) {
         self.asleep.store(true, Ordering::Relaxed);
         fence(Ordering::SeqCst);
     }
 
-    /// Takes the announcement back: after sleep, or instead of it. A wake-up that was decided on before may still come.
+    /// Withdraws the announcement, after sleeping or instead of it. A wake-up that was already decided on may still arrive.
     pub fn stay_awake(&self) {
         self.asleep.store(false, Ordering::Relaxed);
     }
 
-    /// Called after a push: whether the caller has to wake the sleeper. Of several senders only one is told so.
+    /// Returns whether the caller must wake the sleeper after a push. Only one of several senders gets `true`.
     pub fn should_wake(&self) -> bool {
         fence(Ordering::SeqCst);
         self.asleep.load(Ordering::Relaxed)

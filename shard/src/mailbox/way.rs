@@ -1,28 +1,28 @@
-//! The queue from one shard to another: a ring as large as it lately had to be.
+//! The queue from one shard to another: a ring buffer that grows and shrinks with recent demand.
 //!
-//! A node has one for every ordered pair of shards. Were each made for the most that may be on its way, 128 shards would hold gigabytes.
+//! A node has one for every ordered pair of shards. If each were allocated at its maximum size, 128 shards would need gigabytes.
 
 use rtrb::{Consumer, Producer, RingBuffer};
 
-/// Messages that a ring holds at first.
+/// The initial capacity of a ring buffer.
 const ROOM_MIN: usize = 4;
-/// A ring is given up for a small one when so many messages in a row have found it empty.
+/// A ring buffer is replaced by a small one after this many consecutive pushes have found it empty.
 const CALM_AFTER: u32 = 1_024;
 
 enum Slot<M> {
     Mail(M),
-    /// The last of its ring: all further ones are in that one.
+    /// The last slot of its ring buffer. All further messages are in the given one.
     Next(Consumer<Slot<M>>),
 }
 
-/// Both ends of a way that takes at least `room_max` messages, and less than three times as many.
+/// Creates both ends of a queue that holds at least `room_max` messages, and fewer than three times as many.
 pub(super) fn way<M>(room_max: usize) -> (Entrance<M>, Exit<M>) {
     let room = ROOM_MIN.min(room_max);
     let (ring, exit) = ring(room);
     (Entrance { ring, room, room_max, calm: 0 }, Exit(exit))
 }
 
-/// With one more slot, for [`Slot::Next`].
+/// Creates a ring buffer with one extra slot, for [`Slot::Next`].
 fn ring<M>(room: usize) -> (Producer<Slot<M>>, Consumer<Slot<M>>) {
     RingBuffer::new(room + 1)
 }
@@ -30,20 +30,20 @@ fn ring<M>(room: usize) -> (Producer<Slot<M>>, Consumer<Slot<M>>) {
 /// The sender's end.
 pub(super) struct Entrance<M> {
     ring: Producer<Slot<M>>,
-    /// Messages that this ring holds.
+    /// The capacity of the current ring buffer.
     room: usize,
     room_max: usize,
-    /// Messages in a row that have found it empty.
+    /// The number of consecutive pushes that found the ring buffer empty.
     calm: u32,
 }
 
 impl<M> Entrance<M> {
-    /// Whether the other end is gone.
+    /// Returns whether the receiver has been dropped.
     pub(super) fn is_abandoned(&self) -> bool {
         self.ring.is_abandoned()
     }
 
-    /// Gives the message back when the largest ring is full.
+    /// Pushes a message. Returns it if the ring buffer is full at its maximum size.
     pub(super) fn push(&mut self, mail: M) -> Result<(), M> {
         let free = self.ring.slots() - 1;
         self.calm = if free == self.room { self.calm.saturating_add(1) } else { 0 };

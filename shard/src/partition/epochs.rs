@@ -1,31 +1,31 @@
-//! Where each leader epoch began: what truncation by epoch and clients' truncation detection rest on (KIP-101, KIP-320).
+//! The start offset of each leader epoch, used for truncation by epoch and for clients' truncation detection (KIP-101, KIP-320).
 
 use ringmain_wire::ids::{LeaderEpoch, Offset};
 
-/// (leader epoch, offset of its first record), both rising. Rebuilt from the log.
+/// Pairs of leader epoch and first offset, both ascending. Rebuilt from the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EpochTable {
     starts: Vec<(LeaderEpoch, Offset)>,
 }
 
 impl EpochTable {
-    /// Its rows, oldest first.
+    /// Returns the rows, oldest first.
     pub fn rows(&self) -> &[(LeaderEpoch, Offset)] {
         &self.starts
     }
 
-    /// The newest epoch with a record.
+    /// Returns the newest epoch with a record.
     pub fn last(&self) -> Option<LeaderEpoch> {
         self.starts.last().map(|&(epoch, _)| epoch)
     }
 
-    /// The epoch under which the record at `offset` was appended.
+    /// Returns the epoch in which the record at `offset` was appended.
     pub fn at(&self, offset: Offset) -> Option<LeaderEpoch> {
         let after = self.starts.partition_point(|&(_, start)| start <= offset);
         after.checked_sub(1).map(|place| self.starts[place].0)
     }
 
-    /// As much of it as says who led from `base` to below `end`.
+    /// Returns the rows that cover the offsets from `base` up to, but excluding, `end`.
     #[must_use]
     pub fn within(&self, base: Offset, end: Offset) -> Self {
         let before = self.starts.partition_point(|&(_, start)| start <= base);
@@ -33,10 +33,10 @@ impl EpochTable {
         Self { starts: self.starts[before.saturating_sub(1)..after.max(before)].to_vec() }
     }
 
-    /// Takes note of an append.
+    /// Records an append.
     ///
     /// # Panics
-    /// When `epoch` is older than the newest: an outdated leader must have been fenced before it reached the log.
+    /// Panics if `epoch` is older than the newest. An outdated leader must be fenced before it reaches the log.
     pub fn record(&mut self, epoch: LeaderEpoch, offset: Offset) {
         match self.last() {
             Some(last) if last == epoch => {}
@@ -47,17 +47,18 @@ impl EpochTable {
         }
     }
 
-    /// Takes note of the start of an epoch that may never have a record.
+    /// Records the start of an epoch, which may never get a record.
     ///
     /// # Panics
-    /// When `epoch` is not newer than the newest.
+    /// Panics if `epoch` is not newer than the newest.
     pub fn begin(&mut self, epoch: LeaderEpoch, offset: Offset) {
         let last = self.last();
         assert!(last.is_none_or(|last| last < epoch), "leader epoch {epoch} begins behind {last:?}");
         self.starts.push((epoch, offset));
     }
 
-    /// The batch at `offset` was appended under `epoch`: rows that say otherwise are of what was cut, or some are lost.
+    /// Repairs the table, given that the batch at `offset` was appended in `epoch`. Conflicting rows belong to truncated data, or rows have
+    /// been lost.
     pub fn correct(&mut self, epoch: LeaderEpoch, offset: Offset) {
         if self.at(offset) == Some(epoch) {
             return;
@@ -69,8 +70,8 @@ impl EpochTable {
         }
     }
 
-    /// Forgets epochs that ended before the record at `offset`. Those that began where its own did stay: a copy that has come just there
-    /// hears of each.
+    /// Drops the epochs that ended before the record at `offset`. Epochs that began at the same offset as the record's own are kept,
+    /// because a replica at exactly that offset must receive each of them.
     pub fn forget_before(&mut self, offset: Offset) {
         let led_from = self.starts.iter().rev().map(|&(_, start)| start).find(|&start| start <= offset);
         if let Some(led_from) = led_from {
@@ -78,19 +79,19 @@ impl EpochTable {
         }
     }
 
-    /// Forgets epochs behind `epoch`.
+    /// Drops the epochs after `epoch`.
     pub fn cut(&mut self, epoch: LeaderEpoch) {
         self.starts.retain(|&(other, _)| other <= epoch);
     }
 
-    /// Forgets epochs that began at or above `end`.
+    /// Drops the epochs that began at or above `end`.
     pub fn truncate(&mut self, end: Offset) {
         self.starts.retain(|&(_, start)| start < end);
     }
 }
 
 impl FromIterator<(LeaderEpoch, Offset)> for EpochTable {
-    /// Of rows in order.
+    /// Builds a table from sorted rows.
     fn from_iter<T: IntoIterator<Item = (LeaderEpoch, Offset)>>(rows: T) -> Self {
         Self { starts: rows.into_iter().collect() }
     }

@@ -1,4 +1,4 @@
-//! What readers are shown of transactions.
+//! Applies isolation levels to reads of transactional data.
 
 use bytes::Bytes;
 use ringmain_wal::state::AbortedTransaction;
@@ -8,36 +8,36 @@ use ringmain_wire::ids::Offset;
 use super::Partition;
 use super::transactions::{AbortedSet, NONE, Transactions};
 
-/// What a reader wants to see.
+/// A reader's isolation level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Isolation {
     /// All batches below the high watermark.
     Uncommitted,
-    /// Those below the last stable offset. It is told which transactions were aborted, and drops their records and all markers itself.
+    /// Batches below the last stable offset. The reader receives the aborted transactions, and drops their records and all markers itself.
     Stable,
-    /// The same for one that knows nothing of transactions: batches without records take the offsets of what is not for it.
+    /// Like `Stable`, for a reader unaware of transactions. Markers and aborted batches are replaced by empty batches.
     Committed,
 }
 
 impl Partition {
-    /// Its transactions.
+    /// Returns the partition's transactions.
     pub fn transactions(&self) -> &Transactions {
         self.transactions.as_deref().unwrap_or(&NONE)
     }
 
-    /// The last stable offset: all transactions with records below it have markers below the high watermark.
+    /// Returns the last stable offset. All transactions with records below it have markers below the high watermark.
     pub fn stable_end(&self) -> Offset {
         let first = self.transactions.as_ref().and_then(|all| all.first_unstable(self.high_watermark));
         first.map_or(self.high_watermark, |first| first.max(self.log_start).min(self.high_watermark))
     }
 
-    /// Where it ends for a reader.
+    /// Returns the end offset for a reader with the given isolation level.
     pub fn end_for(&self, isolation: Isolation) -> Offset {
         if isolation == Isolation::Uncommitted { self.high_watermark } else { self.stable_end() }
     }
 
-    /// Leaves of `pieces`, whole batches that were read from it, what is for a reader. Gives the aborted transactions that this has to be
-    /// told of, by their first offsets.
+    /// Filters `pieces`, which are whole batches read from this partition, for an isolation level. Returns the aborted transactions to
+    /// report to the reader, ordered by first offset.
     pub fn isolate(&self, isolation: Isolation, pieces: &mut Vec<Bytes>) -> Vec<AbortedTransaction> {
         let Some(transactions) = self.transactions.as_ref().filter(|_| isolation != Isolation::Uncommitted)
         else {
@@ -65,17 +65,17 @@ impl Partition {
         aborted
     }
 
-    /// Up to where the log says durably that its records lie in segments.
+    /// Returns the offset up to which the log durably records that the records are in segments.
     pub(crate) fn settled_durably(&self) -> Offset {
         self.settled_durably
     }
 
-    /// Compaction has left no records of aborted transactions whose markers lie below `offset`.
+    /// Drops the aborted transactions whose markers are below `offset`, after compaction has removed their records.
     pub(crate) fn forget_aborted(&mut self, offset: Offset) {
         self.transactions.iter_mut().for_each(|transactions| transactions.forget_aborted(offset));
     }
 
-    /// A batch comes to stand at its end.
+    /// Updates the transaction state for a batch that is being appended.
     pub(crate) fn note_transactional(&mut self, header: &BatchHeader, batch: &[u8]) {
         if header.is_transactional() {
             let transactions = self.transactions.get_or_insert_with(|| Box::new(Transactions::new()));
@@ -84,7 +84,7 @@ impl Partition {
     }
 }
 
-/// The same batches, and in place of markers and of aborted ones such as have no records.
+/// Returns the batches with markers and aborted batches replaced by empty ones.
 fn blanked(pieces: &[Bytes], aborted: &AbortedSet) -> Vec<Bytes> {
     let mut shown = Vec::with_capacity(pieces.len());
     for piece in pieces {

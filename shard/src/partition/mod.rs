@@ -1,8 +1,8 @@
-//! A partition: what its records are, which of them are durable, and who may append.
+//! The state of a partition: its records, which of them are durable, and who may append.
 //!
-//! Owned by one shard of one node. Appending is three steps that the [store](crate::store) takes in order: `admit`
-//! judges a batch, `appended` gives it its offsets, `frozen` hands over its bytes once its log group has left. A fourth,
-//! `advance`, follows when that group is durable; only then is the batch shown to anybody.
+//! Owned by one shard of one node. The [store](crate::store) appends in three steps: `admit` validates a batch, `appended` assigns its
+//! offsets, and `frozen` supplies its bytes once its commit group is submitted. A fourth step, `advance`, follows when that group is
+//! durable. Only then is the batch visible to readers.
 
 pub mod epochs;
 pub mod producers;
@@ -36,44 +36,44 @@ use crate::replica::position::Position;
 pub use self::isolation::Isolation;
 pub use self::shown::with_records;
 
-/// Parts of a state in the log, in bytes: what every one has, with the entry's own head; a segment; a leader epoch.
+/// Sizes in bytes of the parts of a logged state: the fixed part including the entry header, one segment, and one leader epoch.
 const STATE_HEAD_BYTES: usize = 144;
 pub(crate) const STATE_SEGMENT_BYTES: usize = 60;
 const STATE_EPOCH_BYTES: usize = 12;
 
-/// One partition as this node has it.
+/// This node's replica of a partition.
 #[derive(Debug)]
 pub struct Partition {
     id: PartitionId,
     leader_epoch: LeaderEpoch,
     log_start: Offset,
-    /// Where the log says that it starts, durably or not yet.
+    /// The log start most recently written to the log, which may not be durable yet.
     log_start_logged: Offset,
     end: Offset,
     high_watermark: Offset,
     epochs: EpochTable,
     segments: Segments,
-    /// Every record below lies in a segment, or below the log start.
+    /// Every record below this offset is in a segment or below the log start.
     settled_end: Offset,
-    /// Up to here the log says so, durably.
+    /// The `settled_end` that the log has durably recorded.
     settled_durably: Offset,
-    /// The newest records; those below `settled_end` are kept only because readers are likely to want them.
+    /// The newest records. Those below `settled_end` are only cached for readers.
     tail: Tail,
-    /// Appended, their log group not yet left; the newest records, oldest first.
+    /// The newest batches, whose commit group has not been submitted yet, oldest first.
     gathering: VecDeque<Gathered>,
     producers: ProducerTable,
-    /// The producer table as it stood at `settled_end`: what truncation rebuilds from.
+    /// The producer table as of `settled_end`, from which truncation rebuilds `producers`.
     producers_settled: ProducerTable,
-    /// None while it has never had one.
+    /// `None` until the partition's first transaction.
     transactions: Option<Box<Transactions>>,
     needed: Needed,
-    /// Rises with every truncation, and when an open segment goes away: what was begun before is stale.
+    /// Incremented on every truncation and when an open segment is removed. Operations started under an older value are stale.
     truncations: u64,
-    /// The log could not prove it continuous, and says so for good.
+    /// Recovery could not prove the partition contiguous. The log records this permanently.
     damaged: bool,
-    /// Files of it are missing or cannot be used. Looked at anew by every start, because they may come back.
+    /// Some of its files are missing or unusable. Checked again at every startup, because they may reappear.
     incomplete: bool,
-    /// None while this node has the only copy.
+    /// `None` while this node has the only replica.
     replication: Option<Box<Replicated>>,
 }
 
@@ -84,33 +84,33 @@ struct Gathered {
     place: LogPlace,
 }
 
-/// Where the records from an offset on are to be read.
+/// The location of the records from a given offset on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Located {
-    /// In memory, or there are none yet.
+    /// The records are in memory, or do not exist yet.
     Tail,
-    /// In this segment, or first there.
+    /// The records are in this segment, or start there.
     Segment(SegmentExtent),
 }
 
-/// What to do with a batch that a producer sent.
+/// The decision on a batch that a producer sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
-    /// Append it at this offset, under this epoch.
+    /// Append the batch at this offset and in this epoch.
     Append {
         /// Offset of its first record.
         base_offset: Offset,
         /// The leader's epoch.
         leader_epoch: LeaderEpoch,
     },
-    /// It was appended before.
+    /// The batch was already appended.
     Duplicate(RememberedBatch),
-    /// Refuse it.
+    /// Reject the batch.
     Refused(Reason),
 }
 
 impl Partition {
-    /// An empty partition led under `leader_epoch`.
+    /// Creates an empty partition that is led in `leader_epoch`.
     pub fn new(id: PartitionId, leader_epoch: LeaderEpoch) -> Self {
         Self {
             id,
@@ -136,99 +136,100 @@ impl Partition {
         }
     }
 
-    /// Its identity.
+    /// Returns the partition's id.
     pub fn id(&self) -> PartitionId {
         self.id
     }
 
-    /// The epoch of appends made now.
+    /// Returns the leader epoch of new appends.
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.leader_epoch
     }
 
-    /// First offset that is still stored.
+    /// Returns the first offset that is still stored.
     pub fn log_start(&self) -> Offset {
         self.log_start
     }
 
-    /// The offset that the next record gets.
+    /// Returns the offset that the next record gets.
     pub fn end(&self) -> Offset {
         self.end
     }
 
-    /// Records below are durable, with a majority of the copies if there are several, and shown.
+    /// Returns the offset below which records are durable (on a majority of replicas, if replicated) and visible to readers.
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark
     }
 
-    /// Where each leader epoch began.
+    /// Returns the start offset of each leader epoch.
     pub fn epochs(&self) -> &EpochTable {
         &self.epochs
     }
 
-    /// Its batches in memory.
+    /// Returns the batches in memory.
     pub fn tail(&self) -> &Tail {
         &self.tail
     }
 
-    /// Records from this offset on are in memory.
+    /// Returns the offset from which all records are in memory.
     pub fn in_memory_from(&self) -> Offset {
         let gathered = self.gathering.front().map(|batch| batch.base_offset);
         self.tail.start().or(gathered).unwrap_or(self.end)
     }
 
-    /// The same, which is all that is left of it.
+    /// Consumes the partition and returns its batches in memory.
     #[must_use]
     pub fn into_tail(self) -> Tail {
         self.tail
     }
 
-    /// Its batches on disk outside the log.
+    /// Returns the segments, which hold the batches on disk outside the log.
     pub fn segments(&self) -> &Segments {
         &self.segments
     }
 
-    /// Records below lie in segments.
+    /// Returns the offset below which records are in segments.
     pub fn settled_end(&self) -> Offset {
         self.settled_end
     }
 
-    /// Batches that are shown and lie in no segment yet, oldest first.
+    /// Returns the committed batches that are not yet in a segment, oldest first.
     pub fn unsettled(&self) -> impl Iterator<Item = &TailBatch> {
         self.tail.from(self.settled_end).take_while(|batch| batch.next_offset <= self.high_watermark)
     }
 
-    /// The oldest place in the log that replay needs for this partition; none when the log holds nothing of it.
+    /// Returns the oldest log position that replay needs for this partition, or `None` if the log holds nothing of it.
     pub fn needed_place(&self) -> Option<LogPlace> {
         let mut places = self.tail.from(self.settled_durably).map(|batch| batch.place);
-        // What is not committed may have been put into the log again, behind younger batches.
+        // Uncommitted batches may have been relogged after newer ones.
         let in_tail = if self.is_replicated() { places.min() } else { places.next() };
         let gathering = self.gathering.front().map(|batch| batch.place);
         [self.needed.oldest(), in_tail.or(gathering)].into_iter().flatten().min()
     }
 
-    /// Where its last durable state stands in the log.
+    /// Returns the log position of the last durable state.
     pub fn state_place(&self) -> Option<LogPlace> {
         self.needed.state()
     }
 
-    /// Rises with every truncation, and when an open segment goes away: what was begun before is stale.
+    /// Returns a counter that is incremented on every truncation and when an open segment is removed. Operations started under an older
+    /// value are stale.
     pub fn truncations(&self) -> u64 {
         self.truncations
     }
 
-    /// Whether batches of it were appended whose log group has not left.
+    /// Returns whether any appended batch is in a commit group that has not been submitted yet.
     pub fn is_gathering(&self) -> bool {
         !self.gathering.is_empty()
     }
 
-    /// What it remembers of producers takes that much memory, about, in bytes.
+    /// Returns the approximate memory usage of the producer and transaction state, in bytes.
     pub fn producer_bytes(&self) -> usize {
         let transactions = self.transactions.as_deref().map_or(0, Transactions::bytes);
         self.producers.bytes() + self.producers_settled.bytes() + transactions
     }
 
-    /// What its [state](Self::state) takes in the log at most, in bytes.
+    /// Returns the maximum size of its [state](Self::state) in the log, in bytes.
     pub fn state_bytes_max(&self) -> usize {
         let producers = self.producers.len().max(self.producers_settled.len());
         let epochs = self.epochs.rows().len();
@@ -240,29 +241,29 @@ impl Partition {
             + producers * PRODUCER_STATE_BYTES_MAX
     }
 
-    /// Forgets all but those idempotent `producers` that were the last to append.
+    /// Keeps only the `producers` idempotent producers that appended most recently.
     pub fn keep_latest_producers(&mut self, producers: usize) {
         self.producers.keep_latest(producers);
         self.producers_settled.keep_latest(producers);
         self.transactions.iter_mut().for_each(|transactions| transactions.keep_latest(producers));
     }
 
-    /// Its idempotent producers.
+    /// Returns the table of idempotent producers.
     pub fn producers(&self) -> &ProducerTable {
         &self.producers
     }
 
-    /// Whether it was found damaged or incomplete, and is read-only.
+    /// Returns whether the partition is read-only because it is damaged or incomplete.
     pub fn is_damaged(&self) -> bool {
         self.damaged || self.incomplete
     }
 
-    /// Whether the log could not prove it continuous. New batches behind a state that says so are not replayed.
+    /// Returns whether recovery could not prove the partition contiguous. New batches after a state that records this are not replayed.
     pub fn is_unproven(&self) -> bool {
         self.damaged
     }
 
-    /// Judges a batch that passed [`check_produced`](ringmain_wire::batch::check_produced).
+    /// Decides whether to append a batch that passed [`check_produced`](ringmain_wire::batch::check_produced).
     pub fn admit(&self, header: &BatchHeader, newcomers: Newcomers) -> Admission {
         if self.is_damaged() {
             return Admission::Refused(Reason::PartitionDamaged);
@@ -270,7 +271,7 @@ impl Partition {
         if !self.is_leading() {
             return Admission::Refused(Reason::NotLeader);
         }
-        // Whether its batch is one that it has sent before cannot be told any more.
+        // The producer's sequence state is gone, so a duplicate could not be detected.
         if self.transactions().open_of(header.producer).is_some() && self.producers.has_forgotten(header) {
             return Admission::Refused(Reason::UnknownProducer);
         }
@@ -283,7 +284,7 @@ impl Partition {
         }
     }
 
-    /// A batch was put into the log group being gathered, which is at `place`, at the end of this partition.
+    /// Records that a batch was appended to this partition in the open commit group, which is at `place`.
     pub fn appended(&mut self, header: &BatchHeader, place: LogPlace) {
         let base_offset = self.end;
         if !self.is_replicated() {
@@ -294,11 +295,11 @@ impl Partition {
         self.end = base_offset.plus(header.offsets());
     }
 
-    /// The log group of the oldest gathered batch has left at `now`; `bytes` is that batch, which stands at `position` of the
-    /// file, `charge` the memory it holds.
+    /// Moves the oldest gathered batch to the tail, after its commit group was submitted at `now`. `bytes` is the batch, `position` its
+    /// position in the log file, and `charge` the memory that it holds.
     ///
     /// # Panics
-    /// When no batch was gathered.
+    /// Panics if there is no gathered batch.
     pub fn frozen(&mut self, bytes: Bytes, position: Option<u32>, charge: usize, now: TimestampMs) {
         let gathered = self.gathering.pop_front().expect("a batch is frozen after it was appended");
         self.tail.push(TailBatch {
@@ -313,11 +314,11 @@ impl Partition {
         });
     }
 
-    /// Everything below `next_offset` is durable. Says whether more is shown than before: not of a replicated partition, where
-    /// that is no matter of this copy alone.
+    /// Records that everything below `next_offset` is durable. Returns whether the high watermark advanced. That is never so for a
+    /// replicated partition, where one replica alone cannot commit.
     ///
     /// # Panics
-    /// When that is not yet appended.
+    /// Panics if `next_offset` is beyond the end.
     pub fn advance(&mut self, next_offset: Offset) -> bool {
         assert!(next_offset <= self.end, "durable to {next_offset} beyond the end {}", self.end);
         if self.is_replicated() {
@@ -332,13 +333,13 @@ impl Partition {
         advanced
     }
 
-    /// Where truncation at `offset` really cuts: batches are never split, so the one that holds `offset` goes whole. None
-    /// when that batch lies only in a segment, where it has to be looked for.
+    /// Returns the offset at which truncation at `offset` actually cuts. Batches are never split, so the one containing `offset` is removed
+    /// entirely. Returns `None` if that batch is only in a segment and must be looked up there.
     pub fn cut_at(&self, offset: Offset) -> Option<Offset> {
         if offset <= self.log_start {
             return Some(self.log_start);
         }
-        // Where a segment was compacted, its batches are others than those that memory still has.
+        // The batches of a compacted segment differ from those still in memory.
         if let Some(extent) = self.segments.at(offset)
             && (extent.revision > 0 || self.tail.start().is_none_or(|start| offset < start))
         {
@@ -352,11 +353,11 @@ impl Partition {
         Some(within_tail.or_else(within_gathering).unwrap_or(self.end).max(self.log_start))
     }
 
-    /// Drops every record at or above `cut`, which [`cut_at`](Self::cut_at) gave or which begins a settled batch; the
-    /// entry that says so stands at `place`. Gives the segments whose files are void once that entry is durable.
+    /// Drops every record at or above `cut`, which must come from [`cut_at`](Self::cut_at) or be the start of a flushed batch. The
+    /// truncation entry is at `place`. Returns the segments whose files are obsolete once that entry is durable.
     ///
-    /// The high watermark falls with the end: on a single node only tests and operators truncate; in a cluster a
-    /// follower does, above what was committed.
+    /// The high watermark is lowered with the end. On a single node only tests and operators truncate. In a cluster a follower does, above
+    /// the committed offset.
     pub fn truncate(&mut self, cut: Offset, place: LogPlace) -> Vec<SegmentExtent> {
         self.needed.note(place);
         self.truncations += 1;
@@ -364,7 +365,7 @@ impl Partition {
             && batch.base_offset < cut
             && batch.next_offset > self.settled_durably
         {
-            // Of a batch that is cut at the log start replay has to meet the part below, or it would seem to be missing.
+            // If a batch is cut at the log start, replay must still see its lower part, or that would appear to be missing.
             self.needed.note_batch(batch.place, batch.next_offset);
         }
         self.tail.truncate(cut);
@@ -373,14 +374,14 @@ impl Partition {
         }
         self.epochs.truncate(cut);
         self.end = cut;
-        // Only replay comes here with a log start above the cut: it was not durable yet when the suffix was cut.
+        // The log start is above the cut only during replay, if it was not yet durable when the suffix was cut.
         self.log_start = self.log_start.min(cut);
         self.log_start_logged = self.log_start_logged.min(cut);
         self.high_watermark = self.high_watermark.min(cut);
         self.settled_end = self.settled_end.min(cut);
         self.settled_durably = self.settled_durably.min(cut);
         if self.tail.start().is_none() && self.gathering.is_empty() {
-            // Below a cut at the log start there may be nothing, not even in a segment.
+            // After a cut at the log start there may be no records below, not even in a segment.
             self.settled_end = cut;
             self.settled_durably = cut;
         }
@@ -388,23 +389,23 @@ impl Partition {
         self.transactions.iter_mut().for_each(|transactions| transactions.truncate(cut));
         self.rebuild_producers();
         let mut void = self.segments.truncate(cut);
-        // A cut at the log start may have gone through a batch; nothing is left of its segment.
+        // A cut at the log start may have split a batch, leaving nothing of its segment.
         void.extend(self.segments.drop_below(self.log_start));
         void
     }
 
-    /// Where it begins once all is durable that was put into the log.
+    /// Returns the log start that applies once all logged entries are durable.
     pub fn log_start_logged(&self) -> Offset {
         self.log_start.max(self.log_start_logged)
     }
 
-    /// An entry that moves the log start to `offset` was put into the log.
+    /// Records that an entry moving the log start to `offset` was written to the log.
     pub fn log_start_logging(&mut self, offset: Offset) {
         self.log_start_logged = self.log_start_logged.max(offset);
     }
 
-    /// Drops records below `offset`, which is durable as the new log start through the entry at `place`. Producer state
-    /// stays. Gives the segments whose files can go, and what was in memory.
+    /// Drops the records below `offset`, which the entry at `place` has made the durable log start. Producer state is kept. Returns the
+    /// segments whose files can be removed, and the dropped in-memory batches.
     pub fn move_log_start(&mut self, offset: Offset, place: LogPlace) -> (Vec<SegmentExtent>, Tail) {
         self.needed.note(place);
         self.note_log_start_epoch(offset.min(self.high_watermark));
@@ -419,12 +420,12 @@ impl Partition {
         (gone, batches)
     }
 
-    /// Takes out the batches in memory that lie below the log start.
+    /// Removes and returns the in-memory batches below the log start.
     fn let_go_below_log_start(&mut self) -> Tail {
         let mut gone = Tail::default();
         while let Some(batch) = self.tail.pop_below(self.log_start) {
             if batch.next_offset > self.settled_durably {
-                // Replay has to meet it, or what follows would seem to leave a gap.
+                // Replay must still see this batch, or the following ones would appear to leave a gap.
                 self.needed.note_batch(batch.place, batch.next_offset);
                 self.settled_durably = batch.next_offset;
             }
@@ -437,10 +438,10 @@ impl Partition {
         gone
     }
 
-    /// What a `State` entry says now.
+    /// Returns the current contents of a `State` entry.
     pub fn state(&self) -> PartitionState {
         let settled = |&(_, start): &(LeaderEpoch, Offset)| {
-            // The log may hold epochs that began behind a damaged batch.
+            // The log may hold epochs that began after a damaged batch.
             if self.is_replicated() { start <= self.end } else { start < self.settled_end }
         };
         PartitionState {
@@ -457,7 +458,7 @@ impl Partition {
         }
     }
 
-    /// A run of batches was put into a segment, which is `grown` now. The next state tells the log.
+    /// Records that batches were flushed to a segment, whose extent is now `grown`. The next state logs this.
     pub fn settled(&mut self, grown: SegmentExtent) {
         self.segments.settle(grown);
         let newly = self.tail.from(self.settled_end).take_while(|batch| batch.next_offset <= grown.end);
@@ -465,13 +466,13 @@ impl Partition {
         self.settled_end = self.settled_end.max(grown.end);
     }
 
-    /// All records of a segment were looked at, as it is in `seen`: this is the newest time among them.
+    /// Sets a segment's newest timestamp after all records in the extent `seen` were scanned.
     pub fn prove_newest_time(&mut self, seen: &SegmentExtent, newest: TimestampMs) {
         self.segments.prove_newest_time(seen, newest);
     }
 
-    /// A compaction wrote `compacted`, which takes the place of `sources`; with it all below `upto` is compacted, if that is
-    /// known. The next state tells the log. False, and nothing happens, where the sources have changed meanwhile.
+    /// Replaces `sources` with the compacted segment. `upto`, if known, is the offset below which everything is now compacted. The next
+    /// state logs this. Returns `false` and does nothing if the sources have changed in the meantime.
     pub fn compacted(
         &mut self,
         sources: &[SegmentExtent],
@@ -485,43 +486,43 @@ impl Partition {
         is_replaced
     }
 
-    /// Its [state](Self::state) was put into the log at `place`.
+    /// Records that its [state](Self::state) was written to the log at `place`.
     pub fn state_logging(&mut self, place: LogPlace) {
         self.needed.logging(place, self.settled_end);
         self.transactions.iter_mut().for_each(|transactions| transactions.settle(self.settled_end));
     }
 
-    /// The state at `place` is durable. `truncations` is what [`truncations`](Self::truncations) was when it was put into
-    /// the log.
+    /// Records that the state at `place` is durable. `truncations` is the value of [`truncations`](Self::truncations) when the state was
+    /// written.
     pub fn state_logged(&mut self, place: LogPlace, settled_end: Offset, truncations: u64) {
         self.needed.logged(place);
-        // After a truncation the next state says what is left of it.
+        // After a truncation, only the next state describes what is left.
         if truncations == self.truncations {
             self.settled_durably = self.settled_durably.max(settled_end);
         }
     }
 
-    /// The last segment takes no more batches.
+    /// Closes the last segment to further batches.
     pub fn close_segment(&mut self) {
         self.segments.close();
     }
 
-    /// The batch at `base_offset` stands further ahead in the log too.
+    /// Records that the batch at `base_offset` was relogged.
     pub fn carried(&mut self, base_offset: Offset, carried: Carried) {
         self.tail.carry(base_offset, carried);
     }
 
-    /// Lets batches go that are durably settled and stand in the log at or before `place`.
+    /// Evicts the batches that are durably flushed and are at or before `place` in the log.
     pub fn evict(&mut self, place: LogPlace) {
         self.tail.evict(place, self.settled_durably);
     }
 
-    /// Takes out what lies compacted in segments, durably: readers get that from now on.
+    /// Removes and returns the in-memory batches that are durably compacted in segments, so that readers get the compacted data.
     pub fn let_go_compacted(&mut self) -> Tail {
         self.let_go_below(self.segments.compacted_upto())
     }
 
-    /// The same of all that lies in segments below `offset`.
+    /// Removes and returns the in-memory batches below `offset` that are durably flushed.
     pub(crate) fn let_go_below(&mut self, offset: Offset) -> Tail {
         let upto = offset.min(self.settled_durably);
         let mut gone = Tail::default();
@@ -531,7 +532,7 @@ impl Partition {
         gone
     }
 
-    /// Where the records from `offset` on are.
+    /// Returns the location of the records from `offset` on.
     ///
     /// # Errors
     /// [`Reason::OffsetOutOfRange`] below the log start or above the high watermark.
@@ -545,8 +546,8 @@ impl Partition {
         Ok(self.segments.at(offset).map_or(Located::Tail, |extent| Located::Segment(*extent)))
     }
 
-    /// The first committed record in memory at or after `timestamp`: its offset and timestamp. Reads records only of the
-    /// batch that holds it, decompressing no more than `decompressed_bytes_max`.
+    /// Returns the offset and timestamp of the first committed in-memory record at or after `timestamp`. Decodes only the batch that holds
+    /// it, decompressing at most `decompressed_bytes_max`.
     pub fn find_timestamp(
         &self,
         timestamp: TimestampMs,
@@ -558,7 +559,7 @@ impl Partition {
             .take_while(|batch| batch.next_offset <= self.high_watermark)
             .filter(|batch| batch.max_timestamp >= timestamp);
         for batch in candidates {
-            // A batch whose records its producer garbled cannot be read by anybody; the time is looked for behind it.
+            // A batch with malformed records is unreadable for everyone, so continue with the next one.
             let Ok(mut records) = RecordReader::new(&batch.bytes, decompressed_bytes_max) else { continue };
             while let Some(Ok(record)) = records.next() {
                 if record.timestamp >= timestamp && record.offset >= self.log_start {

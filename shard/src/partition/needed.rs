@@ -1,18 +1,18 @@
-//! How far back in the log a partition's entries are still needed.
+//! Tracks how far back in the log a partition's entries are still needed.
 //!
-//! A partition rests on its last durable `State` entry and on everything behind it that matters: batches that lie in no
-//! segment, and changes that the state does not know of. Log files wholly before that can go.
+//! A partition needs its last durable `State` entry and every entry that this state does not cover: batches that are in no segment, and
+//! later changes. Log files entirely before those can be removed.
 
 use ringmain_wire::ids::Offset;
 
 use super::tail::LogPlace;
 
-/// What a partition needs of the log apart from the batches of its tail.
+/// The log positions that a partition needs, apart from those of its tail's batches.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Needed {
-    /// Its last durable state.
+    /// The position of the last durable state.
     state: Option<LogPlace>,
-    /// The oldest entry that this state does not cover and no batch of the tail stands for.
+    /// The oldest entry that neither this state nor a batch in the tail accounts for.
     changed: Option<LogPlace>,
     /// A state that is in the log but not durable yet.
     logging: Option<Logging>,
@@ -22,27 +22,27 @@ pub(super) struct Needed {
 struct Logging {
     place: LogPlace,
     settled_end: Offset,
-    /// The oldest entry that it does not cover.
+    /// The oldest entry that this state does not cover.
     changed: Option<LogPlace>,
 }
 
 impl Needed {
-    /// The oldest place that is needed.
+    /// Returns the oldest needed position.
     pub(super) fn oldest(&self) -> Option<LogPlace> {
         [self.state, self.changed].into_iter().flatten().min()
     }
 
-    /// The last durable state.
+    /// Returns the position of the last durable state.
     pub(super) fn state(&self) -> Option<LogPlace> {
         self.state
     }
 
-    /// An entry at `place` changed something.
+    /// Records that the entry at `place` changed the partition.
     pub(super) fn note(&mut self, place: LogPlace) {
         self.note_batch(place, Offset(i64::MAX));
     }
 
-    /// A batch up to `next_offset` that stands at `place` has left the tail, and replay has to meet it all the same.
+    /// Records that the batch at `place`, which ends at `next_offset`, has left the tail but is still needed for replay.
     pub(super) fn note_batch(&mut self, place: LogPlace, next_offset: Offset) {
         let oldest = |noted: Option<LogPlace>| Some(noted.map_or(place, |noted| noted.min(place)));
         self.changed = oldest(self.changed);
@@ -51,20 +51,20 @@ impl Needed {
         }
     }
 
-    /// A state of everything so far, settled to `settled_end`, was put into the log at `place`.
+    /// Records that a state covering everything so far, flushed up to `settled_end`, was written to the log at `place`.
     pub(super) fn logging(&mut self, place: LogPlace, settled_end: Offset) {
         self.logging = Some(Logging { place, settled_end, changed: None });
     }
 
-    /// The state being logged, or one met by replay, is durable.
+    /// Records that the state being logged, or one found by replay, is durable.
     pub(super) fn logged(&mut self, place: LogPlace) {
-        // Two states may stand in one group: the first word of it says all.
+        // One commit group may contain two states. The first notification covers both.
         if self.state.replace(place) == Some(place) {
             return;
         }
         match self.logging.take_if(|logging| logging.place <= place) {
             Some(logging) if logging.place == place => self.changed = logging.changed,
-            // A newer one is on its way, and says what it covers; until then more is kept than is needed.
+            // A newer state is in flight and will determine what is covered. Until then, more is retained than necessary.
             _ if self.logging.is_some() => {}
             _ => self.changed = None,
         }

@@ -1,4 +1,4 @@
-//! What a partition remembers of idempotent producers, so that a batch sent again lands once (KIP-98).
+//! A partition's state for idempotent producers, which ensures that a resent batch is stored only once (KIP-98).
 
 use core::ops::Range;
 use std::collections::{BTreeMap, VecDeque};
@@ -8,21 +8,21 @@ use ringmain_wal::state::{ProducerSnapshot, RememberedBatch};
 use ringmain_wire::batch::BatchHeader;
 use ringmain_wire::ids::{Offset, ProducerEpoch, ProducerId, ProducerSequence};
 
-/// Batches remembered a producer: as many as a producer may have in flight (KIP-98).
+/// The number of batches tracked per producer: as many as a producer may have in flight (KIP-98).
 pub const BATCHES_REMEMBERED: usize = 5;
 
-/// Producers remembered a partition. Their state is in memory and goes into the log with every window, so there must be an
-/// end to it: of more, those are forgotten that have not appended for the longest. Only what one of them sends again so late
-/// may land twice. Fewer, where all partitions of a shard remember more than its log has room for.
+/// The maximum number of producers tracked per partition. Their state is kept in memory and logged in every flush cycle, so it must be
+/// bounded. Beyond the limit, the producers that appended least recently are evicted, and only their late resends can be stored twice.
+/// Fewer are kept if the state of all partitions of a shard would not fit in its log.
 pub const PRODUCERS_MAX: usize = 16_384;
 
-/// What a producer takes of a partition's state in the log, at most, in bytes: id, epoch, number of batches, and these.
+/// The maximum size in bytes of one producer in a logged state: id, epoch, batch count and batches.
 pub const PRODUCER_STATE_BYTES_MAX: usize = 14 + BATCHES_REMEMBERED * 24;
 
-/// How many are forgotten at a time, so that looking for them costs little a batch.
+/// The number of producers evicted at once, which amortizes the cost of selecting them.
 const FORGOTTEN_AT_ONCE: usize = PRODUCERS_MAX / 8;
 
-/// Producer state of one partition. It follows from the batches in the log and outlives their deletion.
+/// The producer state of one partition. It is derived from the batches in the log and outlives their deletion.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProducerTable {
     producers: BTreeMap<ProducerId, ProducerState>,
@@ -35,45 +35,45 @@ struct ProducerState {
     batches: VecDeque<RememberedBatch>,
 }
 
-/// With which sequence a producer may begin that the partition does not remember.
+/// The sequences at which a producer that is unknown to the partition may start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Newcomers {
-    /// With 0 only: to native clients a refusal proves that nothing behind a batch that is missing is stored.
+    /// Only 0. For native clients, a rejection proves that nothing after a missing batch is stored.
     AtZero,
-    /// With any, as with Kafka, whose clients go on where they were in a topic that was made anew. Whoever asks for this has to
-    /// keep out what stands behind a batch that was refused.
+    /// Any sequence, as in Kafka, whose clients continue their sequence in a recreated topic. The caller must itself block the batches that
+    /// follow a rejected one.
     Anywhere,
 }
 
-/// What to do with a batch of an idempotent producer.
+/// The result of checking the sequence of an idempotent producer's batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SequenceCheck {
-    /// The next one: append it.
+    /// The batch is the next in sequence. Append it.
     InOrder,
-    /// It was appended before: answer as then, once that batch is durable.
+    /// The batch was already appended. Return the original response once that batch is durable.
     Duplicate(RememberedBatch),
-    /// Refuse it.
+    /// Reject the batch.
     Refused(Reason),
 }
 
 impl ProducerTable {
-    /// Producers remembered.
+    /// Returns the number of tracked producers.
     pub fn len(&self) -> usize {
         self.producers.len()
     }
 
-    /// Whether no producer is remembered.
+    /// Returns whether no producer is tracked.
     pub fn is_empty(&self) -> bool {
         self.producers.is_empty()
     }
 
-    /// What it takes in memory, about, in bytes.
+    /// Returns the approximate memory usage in bytes.
     pub fn bytes(&self) -> usize {
         let batches = BATCHES_REMEMBERED * size_of::<RememberedBatch>();
         self.producers.len() * (size_of::<(ProducerId, ProducerState)>() + batches)
     }
 
-    /// Judges a batch before it is appended. Batches without a producer are always in order.
+    /// Checks a batch's sequence before it is appended. Batches without a producer are always in order.
     pub fn check(&self, header: &BatchHeader, newcomers: Newcomers) -> SequenceCheck {
         if !has_sequence(header) {
             return SequenceCheck::InOrder;
@@ -83,7 +83,7 @@ impl ProducerTable {
             return if may_begin {
                 SequenceCheck::InOrder
             } else {
-                // Accepting it could admit a duplicate of something forgotten.
+                // Accepting it could admit a duplicate of a batch that is no longer tracked.
                 SequenceCheck::Refused(Reason::UnknownProducer)
             };
         };
@@ -97,12 +97,12 @@ impl ProducerTable {
         }
     }
 
-    /// Whether a batch has a sequence, and nothing is remembered of its producer.
+    /// Returns whether a batch has a sequence but its producer is not tracked.
     pub(super) fn has_forgotten(&self, header: &BatchHeader) -> bool {
         has_sequence(header) && !self.producers.contains_key(&header.producer)
     }
 
-    /// Takes note of a batch that was appended or replayed. Never judges: what the log holds is what happened.
+    /// Records a batch that was appended or replayed. It is not validated, because the log is authoritative.
     pub fn record(&mut self, header: &BatchHeader, base_offset: Offset) {
         if !has_sequence(header) {
             return;
@@ -134,7 +134,7 @@ impl ProducerTable {
         }
     }
 
-    /// Forgets all but those `producers` that were the last to append.
+    /// Keeps only the `producers` producers that appended most recently.
     pub fn keep_latest(&mut self, producers: usize) {
         let Some(last_forgotten) = self.producers.len().checked_sub(producers + 1) else { return };
         let mut ends: Vec<Offset> = self.producers.values().map(ProducerState::end).collect();
@@ -142,12 +142,12 @@ impl ProducerTable {
         self.producers.retain(|_, state| state.end() > newest_forgotten);
     }
 
-    /// Where the batches begin that are remembered.
+    /// Returns the base offsets of the tracked batches.
     pub fn remembered(&self) -> impl Iterator<Item = Offset> {
         self.producers.values().flat_map(|state| state.batches.iter().map(|batch| batch.base_offset))
     }
 
-    /// All of it, to be kept outside the log.
+    /// Returns a snapshot of the table, which can be stored independently of the batches.
     pub fn snapshot(&self) -> Vec<ProducerSnapshot> {
         let snapshot = |(&producer, state): (&ProducerId, &ProducerState)| ProducerSnapshot {
             producer,
@@ -165,7 +165,7 @@ impl ProducerTable {
         Self { producers: snapshot.into_iter().map(state).collect() }
     }
 
-    /// Takes over what `other` remembers of batches within `offsets`, which lie above all that this one remembers.
+    /// Merges in the batches that `other` tracks within `offsets`. These must be above all batches in this table.
     pub fn absorb(&mut self, other: &Self, offsets: Range<Offset>) {
         for (&producer, state) in &other.producers {
             for batch in state.batches.iter().filter(|batch| offsets.contains(&batch.base_offset)) {
@@ -174,7 +174,7 @@ impl ProducerTable {
         }
     }
 
-    /// Forgets batches that reach beyond `end`: they are cut off.
+    /// Drops the batches that extend beyond `end`, because they were truncated.
     pub fn truncate(&mut self, end: Offset) {
         self.producers.retain(|_, state| {
             state.batches.retain(|batch| batch.next_offset <= end);
@@ -184,7 +184,7 @@ impl ProducerTable {
 }
 
 impl ProducerState {
-    /// Behind its last batch.
+    /// Returns the offset after the producer's last batch.
     fn end(&self) -> Offset {
         self.batches.back().map_or(Offset::ZERO, |batch| batch.next_offset)
     }
@@ -200,7 +200,7 @@ impl ProducerState {
         if header.base_sequence == expected {
             SequenceCheck::InOrder
         } else if header.base_sequence.is_before(expected) {
-            // All that it has sent since it began here is remembered: this was before, and is not stored for all that is known.
+            // All batches since the producer's first one here are tracked. This one is older, so it is not known to be stored.
             let is_older =
                 self.batches.front().is_some_and(|first| header.base_sequence.is_before(first.first));
             let is_unknown = is_older && self.batches.len() < BATCHES_REMEMBERED;
@@ -215,12 +215,12 @@ impl ProducerState {
     }
 }
 
-/// Markers name a producer and have none, and neither have offsets that a group commits with a transaction.
+/// Returns whether a batch has a sequence. Markers and transactional offset commits have a producer but no sequence.
 fn has_sequence(header: &BatchHeader) -> bool {
     header.is_idempotent() && header.base_sequence.get() >= 0
 }
 
-/// From its offsets, which compaction leaves as they are, and not from how many records there are.
+/// Returns a batch's last sequence. It is computed from the offsets, which compaction preserves, and not from the record count.
 fn last_sequence(header: &BatchHeader) -> ProducerSequence {
     header.base_sequence.plus(header.offsets() - 1)
 }

@@ -1,4 +1,4 @@
-//! What replay does to a partition. Nothing is judged again: what the log holds is what happened.
+//! Applies replayed log entries to a partition. Nothing is validated again, because the log is authoritative.
 
 use bytes::Bytes;
 use ringmain_wal::names::SegmentName;
@@ -15,7 +15,7 @@ use super::transactions::Transactions;
 use crate::compaction::DECOMPRESSED_BYTES_MAX;
 
 impl Partition {
-    /// A batch at the end. It was acknowledged or would have been.
+    /// Appends a replayed batch. It was acknowledged, or would have been.
     pub(crate) fn replayed(
         &mut self,
         header: &BatchHeader,
@@ -42,11 +42,12 @@ impl Partition {
             arrived: None,
             position: None,
         });
-        // A state may have moved the log start before the batches that were carried behind it.
+        // A state may have moved the log start before the batches that were relogged after it.
         self.let_go_below_log_start();
     }
 
-    /// Everything below the state's end lies in segments. Batches that the log gave so far go on from there, or are below.
+    /// Applies a replayed state. Everything below its flushed end is in segments. Batches replayed so far either continue from there or are
+    /// below it.
     pub(crate) fn replayed_state(&mut self, state: PartitionState, place: LogPlace) {
         let PartitionState {
             log_start,
@@ -61,7 +62,7 @@ impl Partition {
             transactions,
         } = state;
         while self.tail.pop_below(settled_end).is_some() {}
-        // The log start may have passed what the state does not know of yet.
+        // The log start may have passed records that the state does not cover yet.
         self.end = self.end.max(settled_end);
         let settled_upto = self.tail.start().unwrap_or(self.end);
         match replication {
@@ -69,7 +70,7 @@ impl Partition {
             None => self.replayed_epochs(epochs, settled_end),
         }
         self.high_watermark = self.end;
-        // An entry before it may have moved the log start while the state was made.
+        // An earlier entry may have moved the log start while the state was being built.
         self.log_start = self.log_start.max(log_start);
         self.settled_end = settled_upto;
         self.settled_durably = settled_upto;
@@ -88,7 +89,7 @@ impl Partition {
         self.damaged = is_read_only;
     }
 
-    /// The epochs of what a state says to be settled, and those of the batches behind it.
+    /// Rebuilds the epoch table from the epochs of a state's flushed records and those of the batches after them.
     fn replayed_epochs(&mut self, settled: Vec<(LeaderEpoch, Offset)>, settled_end: Offset) {
         let newer: Vec<_> =
             self.epochs.rows().iter().copied().filter(|&(_, start)| start >= settled_end).collect();
@@ -101,13 +102,13 @@ impl Partition {
         self.epochs.truncate(self.end);
     }
 
-    /// A batch of the tail that stands in the log once more, at `place`.
+    /// Records that a batch in the tail was relogged at `place`.
     pub(crate) fn replayed_again(&mut self, offset: Offset, bytes: Bytes, charge: usize, place: LogPlace) {
         self.tail.carry(offset, super::tail::Carried { bytes, charge, place });
     }
 
-    /// Its oldest batches, up to the segment's end, were put into a segment while replay goes on, to give memory back. No
-    /// log says so yet: their entries are needed until one does.
+    /// Records that the oldest batches were flushed to the segment `extent` during replay, to free memory. No log records this yet, so
+    /// their entries stay needed until one does.
     pub fn settled_by_replay(&mut self, extent: SegmentExtent) {
         while let Some(batch) = self.tail.pop_below(extent.end) {
             self.needed.note(batch.place);
@@ -119,17 +120,17 @@ impl Partition {
         self.settled_durably = extent.end;
     }
 
-    /// Files of it are missing or cannot be used: it is read-only until a start finds them all.
+    /// Marks the partition as having missing or unusable files. It is read-only until a startup finds them all.
     pub fn mark_incomplete(&mut self) {
         self.incomplete = true;
     }
 
-    /// Files with these bases lie aside and are none of its segments; they go when the partition does.
+    /// Records files that were set aside because they are not segments of the partition. They are removed with it.
     pub fn note_strays(&mut self, strays: Vec<SegmentName>) {
         self.segments.note_strays(strays);
     }
 
-    /// Replay is over: appends from now on carry `leader_epoch`. Who leads a replicated partition is decided by its copies.
+    /// Ends replay. Later appends use `leader_epoch`. A replicated partition starts as a follower, because its replicas elect the leader.
     pub(crate) fn lead(&mut self, leader_epoch: LeaderEpoch) {
         if self.is_replicated() {
             return self.follow();
@@ -142,7 +143,7 @@ impl Partition {
         self.segments.close();
     }
 
-    /// The log may have lost the batch that holds the log start: what is left ends there then, and not before it begins.
+    /// Raises the end to the log start if it is lower, which happens if the log lost the batch that contains the log start.
     pub(crate) fn end_at_log_start(&mut self) {
         if self.end < self.log_start {
             self.end = self.log_start;
@@ -152,7 +153,7 @@ impl Partition {
         }
     }
 
-    /// Opens it read-only: not proven continuous.
+    /// Makes the partition read-only, because it could not be proven contiguous.
     pub(crate) fn mark_damaged(&mut self) {
         self.damaged = true;
     }

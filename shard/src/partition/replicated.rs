@@ -1,4 +1,4 @@
-//! What a partition has besides when it is one copy of several: votes, voters, and a durable end apart from what is committed.
+//! The additional state of a replicated partition: votes, voters, and a durable end that is separate from the committed offset.
 
 use ringmain_wal::state::{PartitionState, ReplicationState, SegmentExtent, Vote, Voters};
 use ringmain_wire::batch::BatchHeader;
@@ -8,7 +8,7 @@ use super::Partition;
 use super::tail::{LogPlace, TailBatch};
 use crate::replica::position::{LogShape, Position};
 
-/// Parts of a state in the log, in bytes: what that of a replicated partition has besides; voters that an epoch names.
+/// Sizes in bytes of the parts of a logged state: the replication fields, and one epoch's voter set.
 const STATE_REPLICATED_BYTES: usize = 40;
 const STATE_VOTERS_BYTES: usize = 128;
 
@@ -18,31 +18,31 @@ pub(super) struct Replicated {
     vote: Vote,
     /// The epoch of the record before the log start.
     log_start_epoch: LeaderEpoch,
-    /// Voters as epoch starts name them, where they are others than before; epochs rise.
+    /// The voter sets from epoch starts that changed them, in ascending epoch order.
     voters: Vec<(LeaderEpoch, Voters)>,
-    /// Its log is durable up to here.
+    /// The position up to which this replica's log is durable.
     durable: Position,
-    /// Records below were committed, as far as the log says.
+    /// The offset below which records are committed according to the local log.
     committed_for_certain: Offset,
-    /// Deletions below may be gone from its log, with what they deleted there.
+    /// Below this offset, tombstones and the records that they deleted may be missing from the log.
     forgotten_upto: Offset,
     leadership: Leadership,
 }
 
-/// Whether a copy leads, as far as producers are concerned.
+/// Whether a replica is the leader, from the producers' point of view.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Leadership {
-    /// Another one does, or none.
+    /// Another replica is the leader, or there is none.
     #[default]
     Elsewhere,
-    /// It takes their records.
+    /// This replica accepts records.
     Here,
-    /// It takes none for now: another one is about to lead, or may do so already.
+    /// This replica temporarily accepts no records, because another is about to lead or may already do so.
     Held,
 }
 
 impl Replicated {
-    /// The start of `epoch` names these voters. There are many epochs and few changes, and every state holds what is kept.
+    /// Records the voters of `epoch` if they changed. Epochs are many and changes are few, and every logged state contains the list.
     fn name_voters(&mut self, epoch: LeaderEpoch, voters: Voters) {
         if !voters.0.is_empty() && self.voters.last().is_none_or(|(_, last)| *last != voters) {
             self.voters.push((epoch, voters));
@@ -51,76 +51,76 @@ impl Replicated {
 }
 
 impl Partition {
-    /// An empty copy of a replicated partition.
+    /// Creates an empty replica of a replicated partition.
     pub fn new_replica(id: PartitionId) -> Self {
         let mut partition = Self::new(id, LeaderEpoch(0));
         partition.replication = Some(Box::default());
         partition
     }
 
-    /// Whether it is one copy of several, whose majority decides what is committed.
+    /// Returns whether this is one of several replicas, a majority of which decides what is committed.
     pub fn is_replicated(&self) -> bool {
         self.replication.is_some()
     }
 
-    /// Whether it takes records from producers.
+    /// Returns whether this replica accepts records from producers.
     pub fn is_leading(&self) -> bool {
         self.replication.as_ref().is_none_or(|replicated| replicated.leadership == Leadership::Here)
     }
 
-    /// The same, or it takes none only because another copy is about to lead.
+    /// Returns whether this replica accepts records, or is only paused because another replica is about to lead.
     pub fn is_led_here(&self) -> bool {
         self.replication.as_ref().is_none_or(|replicated| replicated.leadership != Leadership::Elsewhere)
     }
 
-    /// Its epochs, start and end.
+    /// Returns the log's epochs, start and end.
     pub fn shape(&self) -> LogShape<'_> {
         let epoch = self.replication.as_ref().map_or(LeaderEpoch(0), |replicated| replicated.log_start_epoch);
         let start = Position { epoch, offset: self.log_start };
         LogShape { epochs: self.epochs.rows(), start, end: self.end }
     }
 
-    /// Its newest vote.
+    /// Returns the most recent vote.
     pub fn vote(&self) -> Vote {
         self.replication.as_ref().map_or_else(Vote::default, |replicated| replicated.vote)
     }
 
-    /// The voters that its log names last; none where it names none.
+    /// Returns the latest voter set in the log, if there is one.
     pub fn voters(&self) -> Option<&Voters> {
         let named = &self.replication.as_ref()?.voters;
         named.iter().rev().map(|(_, voters)| voters).find(|voters| !voters.0.is_empty())
     }
 
-    /// The voters that the start of `epoch` names; none where it keeps those before it.
+    /// Returns the voters named by the start of `epoch`. The set is empty if that epoch keeps the previous voters.
     pub fn voters_of(&self, epoch: LeaderEpoch) -> Voters {
         let named = self.replication.iter().flat_map(|replicated| &replicated.voters);
         named.filter(|(of, _)| *of == epoch).map(|(_, voters)| voters.clone()).next().unwrap_or_default()
     }
 
-    /// Its log is on stable storage up to here, or written where that is enough.
+    /// Returns the position up to which the log is on stable storage, or written if that is sufficient.
     pub fn durable(&self) -> Position {
         self.replication.as_ref().map_or_else(Position::default, |replicated| replicated.durable)
     }
 
-    /// Of a replicated partition: records below were committed, as far as its own log says.
+    /// For a replicated partition, returns the offset below which records are committed according to the local log.
     pub fn committed_for_certain(&self) -> Option<Offset> {
         self.replication.as_ref().map(|replicated| replicated.committed_for_certain)
     }
 
-    /// Of a replicated partition: compaction may have forgotten deletions below, here or in the log that this one was filled from.
-    /// A copy that has what they deleted can only learn of them elsewhere.
+    /// For a replicated partition, returns the offset below which compaction may have removed tombstones, here or in the log that this one
+    /// was copied from. A replica that still has the deleted records must learn of the deletions elsewhere.
     pub fn forgotten_upto(&self) -> Offset {
         self.replication.as_ref().map_or(Offset::ZERO, |replicated| replicated.forgotten_upto)
     }
 
-    /// Deletions below are forgotten. The next state tells the log.
+    /// Records that tombstones below `upto` were removed. The next state logs this.
     pub(crate) fn note_forgotten(&mut self, upto: Offset) {
         if let Some(replicated) = &mut self.replication {
             replicated.forgotten_upto = replicated.forgotten_upto.max(upto);
         }
     }
 
-    /// A partition that was on this node only gets further copies: what is stored of it counts as committed.
+    /// Converts a single-node partition to a replicated one. Its stored records count as committed.
     pub fn replicate(&mut self) {
         if self.replication.is_none() {
             let last = self.epochs.last().unwrap_or_default();
@@ -131,14 +131,14 @@ impl Partition {
                 voters: Vec::new(),
                 durable: Position { epoch: before(self.high_watermark), offset: self.high_watermark },
                 committed_for_certain: self.high_watermark,
-                // Nobody has noted it while there was only one copy.
+                // This was not tracked while there was only one replica.
                 forgotten_upto: self.segments.compacted_upto(),
                 leadership: Leadership::Elsewhere,
             }));
         }
     }
 
-    /// The same while it serves: it counts as led here until it is elected.
+    /// Converts a partition to a replicated one while it is serving. It counts as led here until it is elected.
     pub(crate) fn replicate_held(&mut self) {
         if self.replication.is_none() {
             self.replicate();
@@ -146,7 +146,7 @@ impl Partition {
         }
     }
 
-    /// The vote at `place` was put into the log.
+    /// Records that a vote was written to the log at `place`.
     pub(crate) fn voted(&mut self, vote: Vote, place: LogPlace) {
         self.replicate();
         self.needed.note(place);
@@ -155,7 +155,8 @@ impl Partition {
         }
     }
 
-    /// The start of `epoch` was put into the log at `place`, behind all that is there. With `leads` this copy takes records.
+    /// Records that the start of `epoch` was written to the log at `place`, after all existing records. If `leads` is set, this replica
+    /// accepts records.
     pub(crate) fn epoch_started(&mut self, epoch: LeaderEpoch, voters: Voters, leads: bool, place: LogPlace) {
         self.replicate();
         self.needed.note(place);
@@ -167,13 +168,13 @@ impl Partition {
         }
     }
 
-    /// It takes no more records from producers. Says whether it has led.
+    /// Stops accepting records from producers. Returns whether this replica was the leader.
     pub(crate) fn step_down(&mut self) -> bool {
         let before = self.replication.as_mut().map(|replicated| core::mem::take(&mut replicated.leadership));
         before.is_some_and(|leadership| leadership != Leadership::Elsewhere)
     }
 
-    /// It takes no records from producers for a while, though it leads; or does again.
+    /// Pauses or resumes accepting records on the leader.
     pub(crate) fn hold(&mut self, is_held: bool) {
         if let Some(replicated) = &mut self.replication
             && replicated.leadership != Leadership::Elsewhere
@@ -182,8 +183,8 @@ impl Partition {
         }
     }
 
-    /// Drops everything behind `position`, which its log has; the entry that says so stands at `place`. Gives the segments whose
-    /// files are void once that entry is durable.
+    /// Drops everything after `position`, which must be in the log. The cut entry is at `place`. Returns the segments whose files are
+    /// obsolete once that entry is durable.
     pub(crate) fn cut(&mut self, position: Position, place: LogPlace) -> Vec<SegmentExtent> {
         let mut epochs = self.epochs.clone();
         epochs.cut(position.epoch);
@@ -197,7 +198,7 @@ impl Partition {
         void
     }
 
-    /// Its log is durable up to this position, unless that was cut off meanwhile.
+    /// Records that the log is durable up to `position`, unless that has been truncated in the meantime.
     pub(crate) fn handle_durable(&mut self, position: Position) {
         let is_there = self.shape().holds(position);
         if let Some(replicated) = self.replication.as_mut().filter(|_| is_there) {
@@ -205,7 +206,7 @@ impl Partition {
         }
     }
 
-    /// A majority has everything below `offset`: it is shown, as far as it is here. Says whether more is shown than before.
+    /// Commits the local records below `offset`, which a majority has. Returns whether the high watermark advanced.
     pub(crate) fn commit(&mut self, offset: Offset) -> bool {
         let committed = offset.min(self.end);
         let has_moved = committed > self.high_watermark;
@@ -213,10 +214,10 @@ impl Partition {
         has_moved
     }
 
-    /// Replay is over: until a leader says more, only that is shown of which the log says that it was committed.
+    /// Ends replay as a follower. Until a leader reports more, only the records that the log records as committed are visible.
     pub(crate) fn follow(&mut self) {
         if self.damaged {
-            // The log may have lost where an epoch began, and not what was appended in it.
+            // The log may have lost the start of an epoch but not the batches appended in it.
             for batch in self.tail.batches() {
                 if let Ok(header) = BatchHeader::parse(&batch.bytes) {
                     self.epochs.correct(header.leader_epoch, batch.base_offset);
@@ -232,8 +233,8 @@ impl Partition {
         }
     }
 
-    /// Takes it for whole as it is: what the log has lost of it is given up, and its epochs end where its records do. Gives its state,
-    /// which the log has to know before anything follows.
+    /// Accepts a damaged partition as it is: lost data is abandoned, and its epochs end where its records do. Returns its state, which must
+    /// be logged before anything else is appended.
     pub(crate) fn salvage(&mut self) -> PartitionState {
         let end = self.end;
         self.epochs = self.epochs.rows().iter().copied().filter(|&(_, start)| start <= end).collect();
@@ -245,7 +246,7 @@ impl Partition {
         self.state()
     }
 
-    /// Becomes what `state` says, which stands in the log at `place`. Gives what it was before.
+    /// Resets the partition to `state`, which is in the log at `place`. Returns the previous partition.
     pub(crate) fn restarted(&mut self, state: PartitionState, place: LogPlace) -> Self {
         let mut anew = Self::new_replica(self.id);
         anew.truncations = self.truncations + 1;
@@ -258,14 +259,14 @@ impl Partition {
         core::mem::replace(self, anew)
     }
 
-    /// Where the batch begins that holds the log start, if that is in memory.
+    /// Returns the base offset of the batch that contains the log start, if that is in memory.
     pub fn first_batch_in_memory(&self) -> Option<Offset> {
         let batch = self.tail.from(self.log_start).next().map_or(self.log_start, |batch| batch.base_offset);
         (self.in_memory_from() <= self.log_start).then_some(batch)
     }
 
-    /// What a copy that lacks the beginning of this one is to begin with at `offset`, where the batch begins that holds the log
-    /// start.
+    /// Returns the initial position and state for a replica that lacks the start of this log. `offset` is the base offset of the batch that
+    /// contains the log start.
     pub fn beginning(&self, offset: Offset) -> (Position, PartitionState) {
         let shape = self.shape();
         let epoch = self.epochs.at(Offset(offset.get() - 1)).unwrap_or(shape.start.epoch);
@@ -294,22 +295,21 @@ impl Partition {
         (Position { epoch, offset }, state)
     }
 
-    /// Batches that were written at or before `place` and are not committed: the log has to keep them, and further ahead if need
-    /// be.
+    /// Returns the uncommitted batches written at or before `place`. The log must keep them, by relogging them if necessary.
     pub(crate) fn uncommitted_since(&self, place: LogPlace) -> impl Iterator<Item = &TailBatch> {
         let from = self.high_watermark.max(self.settled_end);
         let batches = self.tail.from(from).filter(move |batch| batch.next_offset > from);
         batches.take_while(move |batch| self.is_replicated() && batch.place <= place)
     }
 
-    /// What the state of a replicated partition takes in the log besides, at most, in bytes; 0 for any other.
+    /// Returns the maximum size in bytes of the replication part of a logged state, or 0 if the partition is not replicated.
     pub(super) fn replication_bytes_max(&self) -> usize {
         let bytes =
             |replicated: &Replicated| STATE_REPLICATED_BYTES + replicated.voters.len() * STATE_VOTERS_BYTES;
         self.replication.as_deref().map_or(0, bytes)
     }
 
-    /// What the [state](Partition::state) says of a replicated partition.
+    /// Returns the replication part of the [state](Partition::state).
     pub(super) fn replication_state(&self) -> Option<ReplicationState> {
         let replicated = self.replication.as_ref()?;
         Some(ReplicationState {
@@ -321,7 +321,7 @@ impl Partition {
         })
     }
 
-    /// The start of an epoch that the log holds.
+    /// Applies a replayed epoch start.
     pub(crate) fn replayed_epoch_start(
         &mut self,
         epoch: LeaderEpoch,
@@ -341,7 +341,7 @@ impl Partition {
         }
     }
 
-    /// What a state in the log said of a replicated partition, which had these epochs then.
+    /// Applies the replication part of a replayed state, and the epochs that the partition had at that time.
     pub(super) fn replayed_replication(
         &mut self,
         state: ReplicationState,
@@ -359,12 +359,12 @@ impl Partition {
         self.replication = Some(Box::new(replicated));
     }
 
-    /// The log start moves to `offset`, which is the position of a batch or lies in one.
+    /// Updates the epochs for a log start that moves to `offset`, which is at the start of a batch or inside one.
     pub(super) fn note_log_start_epoch(&mut self, offset: Offset) {
         let before = Offset(offset.get() - 1);
         if let (Some(replicated), Some(epoch)) = (&mut self.replication, self.epochs.at(before)) {
             replicated.log_start_epoch = replicated.log_start_epoch.max(epoch);
-            // Every state in the log holds what is kept.
+            // Drop old epochs, because every logged state contains the whole table.
             self.epochs.forget_before(before);
         }
     }

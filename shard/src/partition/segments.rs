@@ -1,4 +1,4 @@
-//! The settled part of a partition: which of its records lie in which segment file.
+//! The flushed part of a partition: which records are in which segment file.
 
 use std::collections::BTreeSet;
 
@@ -6,78 +6,77 @@ use ringmain_wal::names::SegmentName;
 use ringmain_wal::state::SegmentExtent;
 use ringmain_wire::ids::{Offset, TimestampMs};
 
-/// The segments of one partition, oldest first, their offsets rising.
+/// The segments of one partition, in ascending offset order.
 #[derive(Clone, Debug, Default)]
 pub struct Segments {
     extents: Vec<SegmentExtent>,
-    /// Whether the last one may grow. Never one that a former start wrote, nor one that was cut: what stands behind the
-    /// bytes that count in it is never written over.
+    /// Whether the last segment may grow. Never set for one from an earlier run or a truncated one, because bytes after a segment's valid
+    /// range are never overwritten.
     is_last_open: bool,
-    /// Names of files that were put aside because they are none of them.
+    /// The names of files that were set aside because they are not segments of this partition.
     strays: Vec<SegmentName>,
-    /// Below this offset nothing is kept that a later record below it replaces.
+    /// Below this offset, no record remains that is replaced by a later record below it.
     compacted_upto: Offset,
-    /// Bases of those whose newest time is what an earlier start says: a version that took it from headers may have written them,
-    /// and some producers leave it open there.
+    /// The bases of segments whose newest timestamp comes from an earlier run and is unverified. An older version may have taken it from
+    /// batch headers, where some producers leave it unset.
     doubted: BTreeSet<Offset>,
 }
 
-/// How old the records of a segment are, as far as that is known.
+/// What is known about the age of a segment's records.
 #[derive(Clone, Copy, Debug)]
 pub struct SegmentAge<'a> {
-    /// The segment; one record at least has its newest time.
+    /// The segment. At least one record has its newest timestamp.
     pub extent: &'a SegmentExtent,
-    /// Younger ones may be among them.
+    /// Whether the segment may contain newer records than that timestamp.
     pub is_doubted: bool,
-    /// When the next segment was begun: by then, all of them had come.
+    /// The creation time of the next segment, by which all records of this one had arrived.
     pub followed: Option<TimestampMs>,
 }
 
 impl Segments {
-    /// Segments that replay found; none of them grows any more.
+    /// Creates the list from segments found by replay, all of them closed.
     pub fn closed(extents: Vec<SegmentExtent>, compacted_upto: Offset) -> Self {
         let doubted = extents.iter().map(|extent| extent.base).collect();
         Self { extents, is_last_open: false, strays: Vec::new(), compacted_upto, doubted }
     }
 
-    /// All of them.
+    /// Returns all segments.
     pub fn extents(&self) -> &[SegmentExtent] {
         &self.extents
     }
 
-    /// Names of files that were put aside because they are no segment of the partition, which is damaged: for whoever
-    /// repairs it.
+    /// Returns the names of files that were set aside because they are not segments of this damaged partition. They are kept for repair.
     pub fn strays(&self) -> &[SegmentName] {
         &self.strays
     }
 
-    /// Below this offset they hold nothing that a later record below it replaces.
+    /// Returns the offset below which no record remains that is replaced by a later record below it.
     pub fn compacted_upto(&self) -> Offset {
         self.compacted_upto
     }
 
-    /// The segment that takes the next batches, if one may.
+    /// Returns the segment that takes the next batches, if one is open.
     pub fn open(&self) -> Option<&SegmentExtent> {
         self.extents.last().filter(|_| self.is_last_open)
     }
 
-    /// Bytes of all.
+    /// Returns the total size in bytes.
     pub fn bytes(&self) -> u64 {
         self.extents.iter().map(|extent| extent.bytes).sum()
     }
 
-    /// The segment that holds `offset`, or the next one after it.
+    /// Returns the segment that contains `offset`, or the next one after it.
     pub fn at(&self, offset: Offset) -> Option<&SegmentExtent> {
         self.extents.get(self.extents.partition_point(|extent| extent.end <= offset))
     }
 
-    /// The segment named by its base.
+    /// Returns the segment with the given base offset.
     pub fn based(&self, base: Offset) -> Option<&SegmentExtent> {
         let place = self.extents.binary_search_by_key(&base, |extent| extent.base).ok()?;
         self.extents.get(place)
     }
 
-    /// The ages of all.
+    /// Returns the age of each segment.
     pub fn ages(&self) -> impl Iterator<Item = SegmentAge<'_>> {
         let followed = self.extents.iter().skip(1).map(|next| Some(next.created)).chain([None]);
         self.extents.iter().zip(followed).map(|(extent, followed)| SegmentAge {
@@ -87,7 +86,7 @@ impl Segments {
         })
     }
 
-    /// Every record of a segment was looked at, as it is in `seen`.
+    /// Sets a segment's newest timestamp after all records in the extent `seen` were scanned.
     pub(super) fn prove_newest_time(&mut self, seen: &SegmentExtent, newest: TimestampMs) {
         let proved =
             self.extents.iter_mut().find(|extent| (extent.name(), extent.end) == (seen.name(), seen.end));
@@ -97,15 +96,15 @@ impl Segments {
         }
     }
 
-    /// Files were found beside them.
+    /// Records the stray files found next to the segments.
     pub(super) fn note_strays(&mut self, strays: Vec<SegmentName>) {
         self.strays = strays;
     }
 
-    /// What was written, synced and logged: a segment that grew, or a new one.
+    /// Records a grown or new segment that was written, synced and logged.
     ///
     /// # Panics
-    /// When a new one does not lie behind the last.
+    /// Panics if a new segment does not follow the last one.
     pub(super) fn settle(&mut self, settled: SegmentExtent) {
         match self.extents.last_mut() {
             Some(last) if last.base == settled.base && self.is_last_open => *last = settled,
@@ -120,8 +119,7 @@ impl Segments {
         self.is_last_open = true;
     }
 
-    /// One compacted segment takes the place of those that it was made of. False, and nothing happens, where they are not there
-    /// any more as they were.
+    /// Replaces `sources` with their compacted segment. Returns `false` and does nothing if the sources have changed or are gone.
     pub(super) fn replace(&mut self, sources: &[SegmentExtent], compacted: SegmentExtent) -> bool {
         let Some(first) = sources.first() else { return false };
         let Some(place) = self.extents.iter().position(|extent| extent == first) else { return false };
@@ -135,17 +133,17 @@ impl Segments {
         true
     }
 
-    /// Everything below `offset` was compacted.
+    /// Records that everything below `offset` is compacted.
     pub(super) fn note_compacted(&mut self, offset: Offset) {
         self.compacted_upto = self.compacted_upto.max(offset);
     }
 
-    /// Takes no more batches into the last one.
+    /// Closes the last segment to further batches.
     pub(super) fn close(&mut self) {
         self.is_last_open = false;
     }
 
-    /// Drops everything at or above `cut`; gives the segments whose files are void now.
+    /// Drops everything at or above `cut`. Returns the segments whose files are now obsolete.
     pub(super) fn truncate(&mut self, cut: Offset) -> Vec<SegmentExtent> {
         self.compacted_upto = self.compacted_upto.min(cut);
         let kept = self.extents.partition_point(|extent| extent.base < cut);
@@ -154,7 +152,7 @@ impl Segments {
         if let Some(last) = self.extents.last_mut()
             && last.end > cut
         {
-            // Its bytes are an upper bound from now on: readers stop at the end.
+            // Its byte count is now only an upper bound. Readers stop at the end offset.
             last.end = cut;
             self.is_last_open = false;
         }
@@ -162,7 +160,7 @@ impl Segments {
         void
     }
 
-    /// Drops segments whose records all lie below `log_start`; gives them.
+    /// Removes and returns the segments whose records are all below `log_start`.
     pub(super) fn drop_below(&mut self, log_start: Offset) -> Vec<SegmentExtent> {
         let gone = self.extents.partition_point(|extent| extent.end <= log_start);
         self.is_last_open &= gone < self.extents.len();

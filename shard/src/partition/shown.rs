@@ -1,5 +1,5 @@
-//! What readers are shown: batches with records. Compaction leaves some without, which take offsets only, and clients that get
-//! nothing else from an offset ask for it again, for ever.
+//! Reads from a partition, hiding empty batches from consumers. Compaction leaves batches that only cover offsets, and a client that
+//! receives nothing else would fetch the same offset forever.
 
 use crate::reason::Reason;
 use bytes::Bytes;
@@ -11,8 +11,8 @@ use super::{Located, Partition};
 use crate::compaction::DECOMPRESSED_BYTES_MAX;
 
 impl Partition {
-    /// Whole batches in memory from the one that holds `offset`, none above the high watermark: at most `bytes_max`, but
-    /// one at least if `one_at_least`. Appends them to `batches` and returns their bytes.
+    /// Reads whole in-memory batches, from the one that contains `offset` up to the high watermark. Reads at most `bytes_max`, but at least
+    /// one batch if `one_at_least` is set. Appends them to `batches` and returns their size.
     ///
     /// # Errors
     /// [`Reason::OffsetOutOfRange`] below the log start or above the high watermark.
@@ -27,7 +27,7 @@ impl Partition {
         Ok(take(self.committed(offset), bytes_max, one_at_least, batches))
     }
 
-    /// The same, but only batches with records at or above `offset`.
+    /// Like `read`, but returns only batches that have records at or above `offset`.
     ///
     /// # Errors
     /// [`Reason::OffsetOutOfRange`] below the log start or above the high watermark.
@@ -42,8 +42,8 @@ impl Partition {
         Ok(take(self.shown(offset), bytes_max, one_at_least, batches))
     }
 
-    /// Bytes of batches with records that could be read from `offset`, counted no further than `enough`; what lies in segments is
-    /// always enough.
+    /// Returns the size of the non-empty batches readable from `offset`, counting no further than `enough`. Data in segments always counts
+    /// as enough.
     pub fn readable_bytes(&self, offset: Offset, enough: usize) -> usize {
         if matches!(self.locate(offset), Ok(Located::Segment(_))) {
             return enough;
@@ -68,7 +68,7 @@ impl Partition {
     }
 
     fn shown(&self, offset: Offset) -> impl Iterator<Item = &TailBatch> {
-        // The length tells, without a look at memory that nobody has used for long.
+        // Check the length, to avoid touching cold memory.
         let has_records = |batch: &&TailBatch| batch.bytes.len() > HEADER_BYTES;
         self.committed(offset).filter(has_records).filter(move |batch| {
             let is_behind = || {
@@ -97,7 +97,7 @@ fn take<'a>(
     total
 }
 
-/// Of whole batches those with records at or above `offset`, and the offset behind all of them.
+/// Filters whole batches to those with records at or above `offset`. Also returns the offset after all input batches.
 #[must_use]
 pub fn with_records(batches: Bytes, offset: Offset) -> (Bytes, Offset) {
     let (mut kept_bytes, mut end) = (0, offset);
@@ -113,7 +113,7 @@ pub fn with_records(batches: Bytes, offset: Offset) -> (Bytes, Offset) {
     (shown, end)
 }
 
-/// Whether a batch has a record at or above `offset`. What cannot be read is for its reader to judge.
+/// Returns whether a batch has a record at or above `offset`. An undecodable batch is passed on for the reader to handle.
 fn reaches(header: &BatchHeader, batch: &[u8], offset: Offset) -> bool {
     if header.records == 0 || header.next_offset() <= offset {
         return false;

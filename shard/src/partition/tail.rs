@@ -1,4 +1,4 @@
-//! The newest batches of a partition, as slices of the frozen log groups they were written in.
+//! The newest batches of a partition, as slices of the frozen commit groups in which they were written.
 
 use std::collections::VecDeque;
 
@@ -6,19 +6,19 @@ use bytes::Bytes;
 use ringmain_wal::group::{Generation, Sequence};
 use ringmain_wire::ids::{Offset, TimestampMs};
 
-/// So many of the newest batches are looked at one by one before all are searched.
+/// The number of newest batches that are scanned linearly before falling back to a binary search.
 const NEWEST: usize = 8;
 
-/// Where an entry stands among those of all logs that ever held its partition. View: node.
+/// The position of an entry across all logs that ever held its partition. View: node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogPlace {
-    /// The start of the node that wrote it.
+    /// The generation (run of the node) that wrote the entry.
     pub generation: Generation,
-    /// Its group.
+    /// The sequence number of its commit group.
     pub sequence: Sequence,
 }
 
-/// Batches in memory, oldest first, their offsets without a gap between them.
+/// Batches in memory, oldest first, with contiguous offsets.
 #[derive(Debug, Default)]
 pub struct Tail {
     batches: VecDeque<TailBatch>,
@@ -30,51 +30,51 @@ pub struct Tail {
 pub struct TailBatch {
     /// Offset of its first record.
     pub base_offset: Offset,
-    /// The offset behind its last record.
+    /// The offset after its last record.
     pub next_offset: Offset,
     /// Largest timestamp of its records.
     pub max_timestamp: TimestampMs,
-    /// The batch as it stands in the log.
+    /// The batch as stored in the log.
     pub bytes: Bytes,
-    /// Memory that it holds: its share of the log group it is a slice of, padding included.
+    /// The memory that it holds: its fraction of the commit group's buffer, including padding.
     pub charge: usize,
-    /// Where in the log it stands.
+    /// Its position in the log.
     pub place: LogPlace,
-    /// Where in that group's file; none if it was put into the log again, or before this start.
+    /// Its byte position in the commit group's file. `None` if it was relogged or written in an earlier run.
     pub position: Option<u32>,
-    /// When it came; none if that was before this start.
+    /// Its arrival time. `None` if it arrived in an earlier run.
     pub arrived: Option<TimestampMs>,
 }
 
 impl Tail {
-    /// Memory that its batches hold, in bytes.
+    /// Returns the memory held by the batches, in bytes.
     pub fn charged_bytes(&self) -> usize {
         self.charged_bytes
     }
 
-    /// Its batches, oldest first.
+    /// Returns the batches, oldest first.
     pub fn batches(&self) -> impl DoubleEndedIterator<Item = &TailBatch> {
         self.batches.iter()
     }
 
-    /// Offset of its oldest record.
+    /// Returns the offset of the oldest record.
     pub fn start(&self) -> Option<Offset> {
         self.batches.front().map(|batch| batch.base_offset)
     }
 
-    /// The batches from the one that holds `offset`.
+    /// Returns the batches starting with the one that contains `offset`.
     pub fn from(&self, offset: Offset) -> impl Iterator<Item = &TailBatch> {
         self.batches.range(self.below(offset)..)
     }
 
-    /// Whether it has a batch that begins at or before `offset`.
+    /// Returns whether any batch starts at or before `offset`.
     pub fn begins_by(&self, offset: Offset) -> bool {
         let begins_by = |batch: Option<&TailBatch>| batch.is_some_and(|batch| batch.base_offset <= offset);
         begins_by(self.batches.back()) || begins_by(self.batches.front())
     }
 
-    /// How many batches lie wholly below `offset`. Most ask for the newest, and a search among all of them touches memory that
-    /// nobody has used for long.
+    /// Returns the number of batches entirely below `offset`. Checks the newest first, because most lookups are for those and a binary
+    /// search touches cold memory.
     fn below(&self, offset: Offset) -> usize {
         let newest = self.batches.iter().rev().take(NEWEST);
         let behind = newest.take_while(|batch| batch.next_offset > offset).count();
@@ -85,10 +85,10 @@ impl Tail {
         }
     }
 
-    /// Adds the newest batch.
+    /// Appends a batch.
     ///
     /// # Panics
-    /// When it does not follow the last one without a gap.
+    /// Panics if it does not directly follow the last one.
     pub fn push(&mut self, batch: TailBatch) {
         if let Some(last) = self.batches.back() {
             assert_eq!(last.next_offset, batch.base_offset, "gap in a partition's tail");
@@ -97,7 +97,7 @@ impl Tail {
         self.batches.push_back(batch);
     }
 
-    /// Takes the oldest batch out if all its records lie below `offset`.
+    /// Removes and returns the oldest batch if all its records are below `offset`.
     pub fn pop_below(&mut self, offset: Offset) -> Option<TailBatch> {
         if self.batches.front()?.next_offset > offset {
             return None;
@@ -107,7 +107,7 @@ impl Tail {
         Some(batch)
     }
 
-    /// Drops the oldest batches that stand in the log at or before `place` and whose records all lie below `offset`.
+    /// Drops the oldest batches that are at or before `place` in the log and entirely below `offset`.
     pub fn evict(&mut self, place: LogPlace, offset: Offset) {
         while self.batches.front().is_some_and(|batch| batch.place <= place) {
             if self.pop_below(offset).is_none() {
@@ -116,8 +116,8 @@ impl Tail {
         }
     }
 
-    /// The batch at `base_offset` stands further ahead in the log too, from now on; its memory is that of the newer copy.
-    /// Nothing happens when it is gone, or another has taken its offset.
+    /// Records that the batch at `base_offset` was relogged, and switches to the newer copy's memory. Does nothing if the batch is gone or
+    /// another has taken its offset.
     pub fn carry(&mut self, base_offset: Offset, carried: Carried) {
         let place = self.batches.partition_point(|batch| batch.base_offset < base_offset);
         if let Some(batch) = self.batches.get_mut(place)
@@ -143,14 +143,14 @@ impl Tail {
     }
 }
 
-/// The newer copy of a batch that was put into the log again.
+/// The newer copy of a relogged batch.
 #[derive(Clone, Debug)]
 pub struct Carried {
     /// The batch.
     pub bytes: Bytes,
-    /// Memory that it holds.
+    /// The memory that it holds.
     pub charge: usize,
-    /// Where it stands.
+    /// Its new position in the log.
     pub place: LogPlace,
 }
 

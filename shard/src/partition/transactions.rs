@@ -1,8 +1,9 @@
-//! What a partition knows of transactions: which are open, which were aborted, and each producer's last marker. Every copy derives that
-//! from its batches.
+//! A partition's transaction state: open and aborted transactions, and each producer's last marker. Every replica derives it from its
+//! batches.
 //!
-//! Nothing that comes late changes a transaction. A coordinator says where it has logged that a partition belongs to one, and where that
-//! it has ended; the partition takes a first batch or a marker only if that is a later word than the producer's last marker.
+//! A delayed request never changes a transaction. The coordinator supplies the position in its log at which it added the partition to a
+//! transaction or ended one. The partition accepts a first batch or a marker only if that position is later than that of the producer's
+//! last marker.
 
 use core::ops::Range;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -14,41 +15,41 @@ use ringmain_wire::ids::{Offset, ProducerEpoch, ProducerId};
 use super::producers::PRODUCERS_MAX;
 use crate::reason::Reason;
 
-/// Transactions that may be open in a partition: unlike producers, none of them can be forgotten.
+/// The maximum number of open transactions in a partition. Unlike producers, they cannot be evicted.
 pub const OPEN_MAX: usize = PRODUCERS_MAX / 2;
-/// Aborted transactions of which a partition may have records. They go into the log with its state, so their records are removed
-/// long before there are so many; further transactions wait for that.
+/// The maximum number of aborted transactions whose records a partition may hold. They are logged with its state, so their records are
+/// removed long before this limit. At the limit, new transactions wait for that.
 pub const ABORTED_MAX: usize = 100_000;
 
-/// Of a partition that has never had one.
+/// The state of a partition that has never had a transaction.
 pub(super) static NONE: Transactions = Transactions::new();
 
 /// The transactions of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transactions {
-    /// As before the first of `since`: what truncation and replay rebuild from.
+    /// The state before the first event in `since`, from which truncation and replay rebuild.
     settled: Table,
-    /// Oldest first, from the settled end on or from before it.
+    /// The events from the flushed end on, or from earlier, oldest first.
     since: VecDeque<Event>,
-    /// As behind the last one.
+    /// The state after the last event.
     current: Table,
-    /// By their markers.
+    /// The aborted transactions, ordered by marker offset.
     aborted: VecDeque<AbortedTransaction>,
-    /// None of them spans more offsets.
+    /// An upper bound on the number of offsets that an aborted transaction spans.
     aborted_span_max: i64,
-    /// The marker of the last one that was forgotten, since this start.
+    /// The marker offset of the last aborted transaction that was dropped in this run.
     last_forgotten: Option<Offset>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Table {
     open: BTreeMap<ProducerId, OpenTransaction>,
-    /// Where those begin.
+    /// The first offsets of the open transactions.
     firsts: BTreeSet<Offset>,
     markers: BTreeMap<ProducerId, LastMarker>,
 }
 
-/// A batch of a transaction.
+/// A transactional batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Event {
     offset: Offset,
@@ -58,29 +59,29 @@ struct Event {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum EventKind {
     Records(ProducerId, ProducerEpoch),
-    /// With where the transaction began that it has ended, if there was one.
+    /// A marker, and the first offset of the transaction that it ended, if one was open.
     End(Marker, Option<Offset>),
 }
 
-/// What to do with a marker.
+/// The result of validating a marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MarkerCheck {
-    /// Append this in its place.
+    /// Append this marker instead of the given one.
     Append(Marker),
-    /// It stands at this offset already.
+    /// The marker is already at this offset.
     Repeat(Offset),
-    /// An operator ends what is not open.
+    /// An operator is ending a transaction that is not open.
     Needless,
-    /// Refuse it.
+    /// Reject the marker.
     Refused(Reason),
 }
 
-/// Aborted transactions, to look batches up in.
+/// A set of aborted transactions for looking up batches.
 #[derive(Clone, Debug, Default)]
 pub struct AbortedSet(BTreeMap<(ProducerId, Offset), Offset>);
 
 impl AbortedSet {
-    /// Whether the records of a batch belong to one of them.
+    /// Returns whether a batch belongs to one of these transactions.
     pub fn has(&self, header: &BatchHeader) -> bool {
         let begun = (header.producer, Offset::ZERO)..=(header.producer, header.base_offset);
         header.is_transactional()
@@ -106,37 +107,38 @@ impl Transactions {
         }
     }
 
-    /// The transaction that a producer has open.
+    /// Returns a producer's open transaction.
     pub fn open_of(&self, producer: ProducerId) -> Option<&OpenTransaction> {
         self.current.open.get(&producer)
     }
 
-    /// All that are open, by producer.
+    /// Returns all open transactions, ordered by producer.
     pub fn open(&self) -> impl Iterator<Item = &OpenTransaction> {
         self.current.open.values()
     }
 
-    /// The last marker of a producer.
+    /// Returns a producer's last marker.
     pub fn last_marker(&self, producer: ProducerId) -> Option<&LastMarker> {
         self.current.markers.get(&producer)
     }
 
-    /// How many aborted ones are remembered.
+    /// Returns the number of tracked aborted transactions.
     pub fn aborted_count(&self) -> usize {
         self.aborted.len()
     }
 
-    /// How many of them have their markers at or behind `offset`.
+    /// Returns the number of aborted transactions whose markers are at or after `offset`.
     pub fn aborted_from(&self, offset: Offset) -> usize {
         self.aborted.len() - self.aborted.partition_point(|it| it.marker < offset)
     }
 
-    /// Changes whenever some are forgotten: batches that were read before may be theirs, and must not be shown.
+    /// Returns a value that changes whenever aborted transactions are dropped. Batches read before a change may belong to them and must not
+    /// be served.
     pub const fn last_forgotten(&self) -> Option<Offset> {
         self.last_forgotten
     }
 
-    /// Aborted ones that have records or markers within `offsets`, by their markers.
+    /// Returns the aborted transactions that have records or markers within `offsets`, ordered by marker offset.
     pub fn aborted_within(&self, offsets: Range<Offset>) -> impl Iterator<Item = AbortedTransaction> {
         let from = self.aborted.partition_point(|it| it.marker < offsets.start);
         let may_reach =
@@ -144,7 +146,7 @@ impl Transactions {
         self.aborted.range(from..).copied().take_while(may_reach).filter(move |it| it.first < offsets.end)
     }
 
-    /// Where the oldest one begins that is open, or whose marker is not below `high_watermark`.
+    /// Returns the first offset of the oldest transaction that is open or whose marker is not below `high_watermark`.
     pub(super) fn first_unstable(&self, high_watermark: Offset) -> Option<Offset> {
         let uncommitted = self.since.iter().rev().take_while(|event| event.offset >= high_watermark);
         let ending = uncommitted.filter_map(|event| match event.kind {
@@ -154,11 +156,11 @@ impl Transactions {
         ending.chain(self.current.firsts.first().copied()).min()
     }
 
-    /// Judges a batch of a producer. `enrolled` is where its coordinator has said that the partition belongs to its transaction, if that
-    /// was asked.
+    /// Validates a producer's batch. `enrolled` is the position at which the coordinator confirmed that the partition belongs to the
+    /// transaction, if it was queried.
     ///
     /// # Errors
-    /// Why it is refused; [`Reason::NotEnrolled`] where the coordinator has to be asked.
+    /// Returns the reason for rejection. [`Reason::NotEnrolled`] means that the coordinator must be queried.
     pub fn check(&self, header: &BatchHeader, enrolled: Option<CoordinatorPosition>) -> Result<(), Reason> {
         let (open, last) = (self.open_of(header.producer), self.last_marker(header.producer));
         let newest = open.map(|open| open.epoch).max(last.map(|last| last.epoch));
@@ -172,7 +174,7 @@ impl Transactions {
         match open {
             _ if is_late => Err(Reason::NotEnrolled),
             Some(open) if open.epoch == header.producer_epoch => Ok(()),
-            // The marker of the one before is on its way: its coordinator answers when that is here.
+            // The previous transaction's marker is in flight. The coordinator responds once it has arrived.
             Some(_) => Err(Reason::NotEnrolled),
             None if enrolled.is_none() => Err(Reason::NotEnrolled),
             None if self.current.open.len() >= OPEN_MAX || self.aborted.len() >= ABORTED_MAX => {
@@ -182,7 +184,7 @@ impl Transactions {
         }
     }
 
-    /// Judges a marker.
+    /// Validates a marker.
     pub fn check_marker(&self, marker: &Marker) -> MarkerCheck {
         let (open, last) = (self.open_of(marker.producer), self.last_marker(marker.producer));
         let decided = last.map_or(CoordinatorPosition::NONE, |last| last.decided);
@@ -191,7 +193,7 @@ impl Transactions {
             (Some(position), _) if position < decided => {
                 return MarkerCheck::Refused(Reason::FencedLeaderEpoch);
             }
-            // Also where nothing is open: a batch may be on its way that was enrolled before.
+            // Append it even if nothing is open, because a batch that was enrolled earlier may be in flight.
             (Some(_), _) => {}
             (None, _) if marker.coordinator_epoch < decided.epoch => {
                 return MarkerCheck::Refused(Reason::FencedLeaderEpoch);
@@ -208,12 +210,12 @@ impl Transactions {
         MarkerCheck::Append(Marker { first, ..*marker })
     }
 
-    /// Takes note of a transactional batch at the end. Never judges: what the log holds is what happened.
+    /// Records an appended transactional batch. It is not validated, because the log is authoritative.
     pub(super) fn record(&mut self, header: &BatchHeader, batch: &[u8], offset: Offset) {
         let kind = match header.is_control().then(|| Marker::decode(batch)) {
             Some(Some(marker)) => EventKind::End(marker, None),
             None if header.records > 0 => EventKind::Records(header.producer, header.producer_epoch),
-            // Compaction has left nothing of it.
+            // Compaction has emptied this batch.
             Some(None) | None => return,
         };
         self.push(Event { offset, kind });
@@ -221,7 +223,7 @@ impl Transactions {
 
     fn push(&mut self, mut event: Event) {
         self.current.apply(&mut event);
-        // The marker says it, also to a copy that has not seen the beginning.
+        // The marker carries the first offset, so this also works on a replica that has not seen the transaction's start.
         if let EventKind::End(Marker { producer, commits: false, first: Some(first), .. }, _) = event.kind
             && (Offset::ZERO..event.offset).contains(&first)
         {
@@ -235,14 +237,14 @@ impl Transactions {
         self.aborted.push_back(aborted);
     }
 
-    /// No replay will go back before `end`.
+    /// Folds the events below `end` into the base state, because no replay will go back before it.
     pub(super) fn settle(&mut self, end: Offset) {
         while let Some(mut event) = self.since.pop_front_if(|event| event.offset < end) {
             self.settled.apply(&mut event);
         }
     }
 
-    /// No records are left of aborted transactions whose markers lie below `offset`.
+    /// Drops the aborted transactions whose markers are below `offset`. None of their records remain.
     pub(super) fn forget_aborted(&mut self, offset: Offset) {
         while let Some(aborted) = self.aborted.pop_front_if(|aborted| aborted.marker < offset) {
             self.last_forgotten = Some(aborted.marker);
@@ -252,13 +254,13 @@ impl Transactions {
         }
     }
 
-    /// Forgets the last markers of all but so many producers.
+    /// Keeps the last markers of only the `producers` most recent producers.
     pub(super) fn keep_latest(&mut self, producers: usize) {
         self.settled.keep_latest(producers);
         self.current.keep_latest(producers);
     }
 
-    /// What is said of the batches below `end`.
+    /// Returns the state as of the batches below `end`.
     pub(super) fn snapshot(&self, end: Offset) -> TransactionsState {
         let mut table = self.settled.clone();
         let below = self.since.iter().take_while(|event| event.offset < end);
@@ -270,7 +272,7 @@ impl Transactions {
         }
     }
 
-    /// That is what is said of the batches below `end`; those behind them stay.
+    /// Restores `state` as the state of the batches below `end`. Later events are kept and reapplied.
     pub(super) fn restore(&mut self, state: TransactionsState, end: Offset) {
         let since = core::mem::replace(self, Self::new()).since;
         self.settled = Table {
@@ -283,21 +285,21 @@ impl Transactions {
         since.into_iter().filter(|event| event.offset >= end).for_each(|event| self.push(event));
     }
 
-    /// Batches from `end` on are cut off.
+    /// Drops the effects of the batches from `end` on.
     pub(super) fn truncate(&mut self, end: Offset) {
         self.since.retain(|event| event.offset < end);
         let from = self.since.front().map_or(end, |event| event.offset);
         self.restore(self.snapshot(from), from);
     }
 
-    /// What its state takes in the log at most, in bytes.
+    /// Returns the maximum size of the logged state, in bytes.
     pub(super) fn state_bytes_max(&self) -> usize {
         let [open, marker, aborted] = TransactionsState::BYTES_EACH;
         let of = |table: &Table| table.open.len() * open + table.markers.len() * marker;
         16 + of(&self.settled) + of(&self.current) + self.aborted.len() * aborted
     }
 
-    /// What it takes in memory, about, in bytes.
+    /// Returns the approximate memory usage in bytes.
     pub(super) fn bytes(&self) -> usize {
         2 * self.state_bytes_max() + self.since.capacity() * size_of::<Event>()
     }
@@ -308,7 +310,7 @@ impl Table {
         Self { open: BTreeMap::new(), firsts: BTreeSet::new(), markers: BTreeMap::new() }
     }
 
-    /// An end learns where its transaction began.
+    /// Applies an event. For a marker, also stores the transaction's first offset in the event.
     fn apply(&mut self, Event { offset, kind }: &mut Event) {
         match kind {
             &mut EventKind::Records(producer, epoch) => {
@@ -335,7 +337,7 @@ impl Table {
         }
     }
 
-    /// Those of producers with an open transaction stay: a late marker would end that.
+    /// Evicts the oldest markers. Producers with an open transaction keep theirs, because a delayed marker could otherwise end it.
     fn keep_latest(&mut self, producers: usize) {
         let Some(last_forgotten) = self.markers.len().checked_sub(producers + 1) else { return };
         let mut offsets: Vec<Offset> = self.markers.values().map(|last| last.offset).collect();

@@ -1,6 +1,6 @@
-//! Leaders spread over nodes: each partition has a copy that is to lead, and gets it back when that has caught up.
+//! Leader balancing: each partition has a preferred replica, which gets the leadership back once it has caught up.
 //!
-//! Every leader sees to that itself. All copies know which of them is the first, so nobody has to count who leads how much.
+//! Each leader does this on its own. All replicas know which one is preferred, so no node has to count leaderships.
 
 use core::time::Duration;
 
@@ -14,20 +14,20 @@ use super::Replicas;
 use super::copy::Role;
 use super::refill::KNOWS_AFTER;
 
-/// How often a leader looks whether another copy is to lead.
+/// The interval at which a leader checks whether another replica should lead.
 const LOOKS_EVERY: Duration = Duration::from_secs(1);
-/// So long the other one's node has been there, and this copy has led, before that: a node that comes and goes moves nothing.
+/// How long the other node must have been reachable, and this replica leader, before a transfer. A flapping node thus causes none.
 const STEADY_FOR: Duration = Duration::from_secs(10);
-/// The other one lacks no more than what came in that time, so that nobody waits long for the rest.
+/// The maximum lag of the new leader, so that the transfer does not wait long for it to catch up.
 pub(super) const LACKS_AT_MOST: Duration = Duration::from_millis(200);
-/// Leaders that one shard gives away at a time.
+/// The maximum number of leadership transfers that a shard starts at a time.
 const TRANSFERS_MAX: usize = 128;
 
 impl Replicas {
-    /// This copy leads, and another one may have to.
+    /// Records whether this leader should hand over to another replica.
     pub(super) fn note_leading(&mut self, id: PartitionId) {
         let first = self.copies.get(&id).and_then(|copy| copy.wanted.0.first());
-        // Who is the controller matters to nobody.
+        // It does not matter which node is the controller.
         let is_first = first.is_none_or(|first| first.node == self.node);
         if id != PartitionId::METADATA && (!is_first || self.unsound.contains(&id)) && self.is_leader(id) {
             self.lent.insert(id);
@@ -36,7 +36,7 @@ impl Replicas {
         }
     }
 
-    /// Gives leadership back to copies that are to lead, and can by now.
+    /// Transfers leadership back to the preferred replicas that are ready.
     pub(super) fn look_for_first_copies(&mut self, now: Mono, store: &mut Store) {
         if self.lent.is_empty() || now < self.balanced_at + LOOKS_EVERY || self.is_leaving {
             return;
@@ -48,7 +48,7 @@ impl Replicas {
         }
     }
 
-    /// Lets the copy that is to lead do so now, if it keeps up.
+    /// Transfers leadership to the preferred replica now, if it is caught up.
     pub fn prefer(&mut self, now: Mono, id: PartitionId, store: &mut Store) {
         let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { return };
         let (Role::Leader(leading), Some(&first)) = (&copy.role, copy.wanted.0.first()) else { return };
@@ -63,17 +63,17 @@ impl Replicas {
         }
     }
 
-    /// Lets `next` lead.
+    /// Transfers leadership to `next`.
     pub(super) fn give_way(&mut self, now: Mono, id: PartitionId, next: ReplicaId, store: &mut Store) {
         if let Some(Role::Leader(leading)) = self.copies.get_mut(&id).map(|copy| &mut copy.role) {
-            // If it comes to nothing, it is tried again after as long a time.
+            // If the transfer fails, it is retried after the same waiting time.
             leading.since = now;
         }
         self.transfer(now, id, Some(next), store);
     }
 
-    /// The copy that is to lead, if it can. Of a partition that is damaged here, any that has everything: nobody can be filled from
-    /// this one.
+    /// Returns the preferred replica if it is ready to lead. If the local replica is damaged, returns any that is caught up, because no
+    /// replica can be refilled from this one.
     fn next_if_ready(&self, now: Mono, id: PartitionId, store: &Store) -> Option<ReplicaId> {
         let copy = self.copies.get(&id)?;
         let Role::Leader(leading) = &copy.role else { return None };
@@ -91,7 +91,7 @@ impl Replicas {
             return None;
         }
         let end = store.partition(id)?.end();
-        // Who is damaged itself declines, and nobody leads until this copy has stood again.
+        // A damaged replica would decline, leaving no leader until this one stands again.
         let can_lead = |next: &ReplicaId| {
             (is_damaged || Some(next) == first)
                 && leading.keeps_up(*next, now, end, LACKS_AT_MOST)

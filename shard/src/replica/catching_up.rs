@@ -1,5 +1,5 @@
-//! Copies that lack what is no longer in memory get it out of segments, no faster than those who produce can bear. Where these wait for
-//! such a copy, because there is no majority without it, it gets it as fast as it can.
+//! Catch-up: replicas that lack records no longer in memory get them from segments, throttled to protect producers. If producers are
+//! waiting for such a replica, because there is no majority without it, it is not throttled.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,53 +22,53 @@ use super::message::Message;
 use super::position::Position;
 use super::refill::KNOWS_AFTER;
 
-/// Tickets of reads from segments have this bit.
+/// The bit that is set in the tickets of catch-up reads.
 const READS_FROM: u64 = 1 << 63;
-/// Added to what a replica lacks that is only filled for a move, so that it queues behind all repairs.
+/// Added to the lag of a replica that is only being filled for a move, so that it queues behind all repairs.
 const BEHIND_REPAIRS: u64 = 1 << 63;
-/// Reads at a time.
+/// The maximum number of concurrent reads.
 const READS_MAX: usize = 4;
-/// Bytes that are read and sent at a time, unless one batch is larger. Producers of this shard wait while it deals with them.
+/// The size of one chunk that is read and sent, unless a batch is larger. The shard's producers wait while a chunk is processed.
 const PIECE_BYTES: usize = 128 << 10;
-/// A batch takes the shards and disks on its way as long as so many bytes, however small it is.
+/// The fixed cost of a batch for shards and disks, expressed in bytes.
 const BYTES_OF_BATCH: u64 = 1 << 10;
-/// A write to the log that takes longer has others in its way: what can wait gives way to it.
+/// A log write that takes longer indicates contention, so catch-up slows down.
 const SLOW_AFTER: Duration = Duration::from_millis(5);
-/// Then it is one such part of the rate.
+/// The divisor applied to the rate while log writes are slow.
 const PART_WHILE_SLOW: u64 = 4;
-/// How fast each shard reads for others, in bytes a second, unless it is told otherwise. Whoever is filled from two nodes writes four
-/// times as much, to its log and to segments.
+/// The default catch-up read rate of each shard, in bytes per second. A node that is filled from two nodes writes four times as much, to
+/// its log and to segments.
 pub const CATCH_UP_RATE_DEFAULT: u64 = 32 << 20;
 
-/// What so many bytes in so many batches count.
+/// Returns the cost of `bytes` bytes in `batches` batches.
 const fn work_of(bytes: u64, batches: u64) -> u64 {
     bytes + batches * BYTES_OF_BATCH
 }
 
-/// What was appended since the start comes to so much, copies of what other nodes lead included.
+/// Returns the cost of everything appended since startup, including records replicated from other leaders.
 pub(super) fn appended_to(store: &Store) -> u64 {
     let counters = store.counters();
     work_of(counters.batch_bytes, counters.batches)
 }
 
-/// The part of the rate that is read, where the oldest write to the log is under way since then.
+/// Returns the divisor for the rate, given the start time of the oldest log write in flight.
 fn part_beside(now: Mono, log_since: Option<Mono>) -> u64 {
     let is_slow = log_since.is_some_and(|since| now.since(since) > SLOW_AFTER);
     if is_slow { PART_WHILE_SLOW } else { 1 }
 }
 
-/// A read from a segment for a follower.
+/// A segment read for a follower.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SegmentRead {
     pub(super) id: PartitionId,
     pub(super) follower: ReplicaId,
     pub(super) round: u32,
-    /// None where it begins anew with what is found.
+    /// The position to read from. `None` if the follower restarts with whatever is found.
     pub(super) from: Option<Position>,
 }
 
-/// Partitions whose followers wait for their turn, and how many records these lack. Who lacks least comes first: a copy that was
-/// away for a minute does not wait until an empty disk is full.
+/// The partitions whose followers are waiting for a read, ordered by lag in records. The smallest lag comes first, so that a replica that
+/// was down for a minute does not wait until an empty disk is filled.
 #[derive(Debug, Default)]
 struct Queue {
     lacks: BTreeMap<PartitionId, u64>,
@@ -76,7 +76,7 @@ struct Queue {
 }
 
 impl Queue {
-    /// A follower of this partition lacks so many records; another one may lack fewer. 0 where producers wait for it.
+    /// Queues a partition with a follower's lag, keeping the smallest. The lag is 0 if producers are waiting for the follower.
     fn insert(&mut self, id: PartitionId, lacks: u64) {
         let before = self.lacks.get(&id).copied();
         if before.is_some_and(|before| before <= lacks) {
@@ -96,25 +96,25 @@ impl Queue {
     }
 }
 
-/// Reads from segments for followers, and how fast they may be.
+/// The segment reads for followers, and their throttle.
 #[derive(Debug)]
 pub(super) struct CatchingUp {
-    /// Each with whether it is paid for.
+    /// The reads in flight, each with whether it was charged to the throttle.
     reads: BTreeMap<Ticket, (SegmentRead, bool)>,
     begun: u64,
-    /// What was asked for.
+    /// The configured rate.
     rate: u64,
-    /// New records come that fast: who gets no more than that never catches up.
+    /// The rate at which new records arrive. A follower that receives no more than this never catches up.
     live_rate: u64,
     live_work: u64,
-    /// What came to so much since the start was no new record, but a copy of what another node leads.
+    /// The cost of records replicated from other leaders since startup, which are not new records.
     copied_work: u64,
-    /// What was asked for last is paid for then.
+    /// The time at which the throttle allows the next read.
     free_at: Mono,
     waiting: Queue,
-    /// Whose turn it is.
+    /// The partition that may read now.
     turn: Option<PartitionId>,
-    /// A read has ended as soon as it began, because its bytes were in memory: nothing else will tell.
+    /// A read completed immediately because its data was in memory. No event will signal that.
     has_ended: bool,
 }
 
@@ -136,7 +136,7 @@ impl Default for CatchingUp {
 }
 
 impl CatchingUp {
-    /// When somebody who waits may have the next read, or what was read is to be sent.
+    /// Returns when a waiting follower may get its next read, or a completed read must be sent.
     pub(super) fn deadline(&self) -> Option<Mono> {
         if self.has_ended {
             return Some(Mono::default());
@@ -144,47 +144,47 @@ impl CatchingUp {
         (!self.waiting.order.is_empty() && self.reads.len() < READS_MAX).then_some(self.free_at)
     }
 
-    /// Followers were told what there is, and the store may have ended reads meanwhile.
+    /// Notes whether the store completed reads while followers were being served.
     pub(super) fn finish_turn(&mut self, store: &Store) {
         self.has_ended = !self.reads.is_empty() && store.has_read_ended();
     }
 
-    /// Whether there is room for one more read; producers wait for what is urgent.
+    /// Returns whether another read may start. An urgent read, which producers wait for, bypasses the throttle.
     fn is_free(&self, now: Mono, is_urgent: bool) -> bool {
         (is_urgent || now >= self.free_at) && self.reads.len() < READS_MAX
     }
 
-    /// The next partition whose follower may be read for now.
+    /// Returns the next partition whose follower may get a read now.
     pub(super) fn next_turn(&mut self, now: Mono) -> Option<PartitionId> {
         let is_urgent = self.waiting.order.first().is_some_and(|(lacks, _)| *lacks == 0);
         self.turn = if self.is_free(now, is_urgent) { self.waiting.pop() } else { None };
         self.turn
     }
 
-    /// New records came to so much since the start.
+    /// Updates the live rate. `appended` is the cost of all new records since startup.
     fn handle_live(&mut self, appended: u64, span: Duration) {
         let work = appended.saturating_sub(core::mem::replace(&mut self.live_work, appended));
         let span_ms = u64::try_from(span.as_millis()).unwrap_or(u64::MAX).max(1);
         self.live_rate = (self.live_rate + work.saturating_mul(1_000) / span_ms) / 2;
     }
 
-    /// Copies of what another node leads were appended, and came to so much.
+    /// Records the cost of records replicated from another leader.
     pub(super) const fn handle_copied(&mut self, work: u64) {
         self.copied_work += work;
     }
 
-    /// How long so much takes at this part of the rate.
+    /// Returns how long `work` takes at the rate divided by `part`.
     fn span_of(&self, work: u64, part: u64) -> Duration {
         let rate = (self.rate / part).max(2 * self.live_rate).max(1);
         Duration::from_nanos(work.saturating_mul(1_000_000_000) / rate)
     }
 
-    /// A piece is being read. It is paid for at once: others would be read beside it, and all would come together.
+    /// Charges the throttle for a chunk when its read starts. Otherwise other reads would start too, and all would complete together.
     fn handle_begun(&mut self, now: Mono, part: u64) {
         self.free_at = self.free_at.max(now) + self.span_of(PIECE_BYTES as u64, part);
     }
 
-    /// It came to so much.
+    /// Corrects the charge to the actual cost of the read.
     fn handle_read(&mut self, work: u64, part: u64) {
         let paid = PIECE_BYTES as u64;
         let back = Mono(0) + self.span_of(paid.saturating_sub(work), 1);
@@ -194,18 +194,18 @@ impl CatchingUp {
 }
 
 impl Replicas {
-    /// Followers get what is not in memory at so many bytes a second, or twice as fast as new records come if that is more.
+    /// Sets the catch-up rate in bytes per second. Twice the rate of new records applies if that is higher.
     pub fn set_catch_up_rate(&mut self, bytes_per_second: u64) {
         self.catching_up.rate = bytes_per_second;
     }
 
-    /// How fast new records come, since it was last asked.
+    /// Updates the rate of new records from what arrived since the last call.
     pub(super) fn look_for_rate(&mut self, span: Duration, store: &Store) {
-        // Copies do not count: two nodes that fill each other would take that for new records, and go faster and faster.
+        // Exclude replicated records: two nodes that fill each other would count them as new and keep accelerating.
         self.catching_up.handle_live(appended_to(store) - self.catching_up.copied_work, span);
     }
 
-    /// Begins to read what a follower needs out of a segment, if it is its turn.
+    /// Starts a segment read for a follower if it is its turn, and queues it otherwise.
     pub(super) fn read_for<M>(
         &mut self,
         now: Mono,
@@ -241,13 +241,13 @@ impl Replicas {
                 self.catching_up.reads.insert(ticket, (read, !is_urgent));
                 Some(Lag::Reading)
             }
-            // It has come into memory, or is gone, meanwhile.
+            // The data has come into memory, or was deleted, in the meantime.
             Err(_) => from.is_none().then_some(Lag::Restart),
         };
         self.set_lag(read, lag);
     }
 
-    /// Whether there is no majority that keeps up without this copy: nothing is committed before it has everything.
+    /// Returns whether there is no in-sync majority without this follower, so that nothing commits until it has caught up.
     fn is_waited_for(&self, now: Mono, id: PartitionId, follower: ReplicaId, store: &Store) -> bool {
         let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { return false };
         let Role::Leader(leading) = &copy.role else { return false };
@@ -261,18 +261,18 @@ impl Replicas {
             && voters.iter().filter(keeps_up).count() * 2 <= voters.len()
     }
 
-    /// Whether somebody here waits for this read from a segment.
+    /// Returns whether the ticket belongs to a catch-up read.
     pub fn waits_for(&self, ticket: Ticket) -> bool {
         ticket.0 >= READS_FROM
     }
 
-    /// A read from a segment has ended: the follower is sent what was found.
+    /// Handles a completed segment read by sending its batches to the follower.
     pub fn handle_read(&mut self, now: Mono, read: ReadCompletion, store: &Store) {
         let Some((begun, is_paid)) = self.catching_up.reads.remove(&read.ticket) else { return };
         let SegmentRead { id, follower: to, round, from } = begun;
         self.set_lag(begun, from.is_none().then_some(Lag::Restart));
         if read.result.is_err() {
-            // It is tried again after a while.
+            // The read is retried after a delay.
             self.open.insert(id);
             return;
         }
@@ -314,7 +314,7 @@ impl Replicas {
         self.outbox.send(to.node, Message { partition: id, epoch, from: me, body });
     }
 
-    /// How the follower gets on from here, unless it has gone back since the read began: then it needs something else.
+    /// Sets the follower's lag state, unless it was reset since the read began and therefore needs different data.
     fn set_lag(&mut self, SegmentRead { id, follower: of, round, .. }: SegmentRead, lag: Option<Lag>) {
         if let Some(Role::Leader(leading)) = self.copies.get_mut(&id).map(|copy| &mut copy.role)
             && let Some(follower) =

@@ -1,7 +1,7 @@
-//! How many partitions have an election at a time: when a node is lost that led thousands, those that are left would drown in votes.
+//! Limits the number of concurrent elections. When a node that led thousands of partitions is lost, the others would be flooded with votes.
 //!
-//! When a copy stands depends on that, and on its rank; whom it gives its vote to does not. Each has a timer of its own, and elections
-//! that take too long make room, so nobody waits for somebody who never comes.
+//! The limit and a replica's rank determine when it stands, but not whom it votes for. Each replica has its own timer, and slow elections
+//! free their slots, so no replica waits forever.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -13,22 +13,22 @@ use crate::time::Mono;
 use super::Replicas;
 use super::copy::{Copy, Role};
 
-/// Elections that one shard takes part in as a candidate at a time. Those behind them begin as these end.
+/// The maximum number of concurrent elections in which a shard is a candidate. Others start as these end.
 pub(super) const ELECTIONS_MAX: usize = 512;
-/// One that takes longer makes room for others.
+/// An election that takes longer frees its slot.
 const DECIDED_WITHIN: Duration = Duration::from_millis(400);
 
-/// Partitions for which a copy here canvasses or stands, and since when.
+/// The partitions for which a local replica is in a pre-vote or an election, and since when.
 #[derive(Debug, Default)]
 pub(super) struct Elections(BTreeMap<PartitionId, Mono>);
 
 impl Elections {
-    /// Whether one is under way that has not taken too long.
+    /// Returns whether the partition has an election that still holds a slot.
     pub(super) fn has(&self, id: PartitionId) -> bool {
         self.0.contains_key(&id)
     }
 
-    /// Whether a copy may canvass now.
+    /// Returns whether the partition's replica may start a pre-vote now.
     pub(super) fn has_room_for(&self, id: PartitionId) -> bool {
         self.0.len() < ELECTIONS_MAX || self.has(id)
     }
@@ -51,12 +51,12 @@ impl Elections {
 }
 
 impl Replicas {
-    /// Elections that take too long no longer keep others waiting.
+    /// Frees the slots of elections that take too long.
     pub(super) fn look_for_elections(&mut self, now: Mono) {
         self.elections.make_room(now);
     }
 
-    /// A peer is there that was not: copies without a leader have been waiting for it.
+    /// Resets the backoff of leaderless replicas when a peer becomes reachable, since they may have been waiting for it.
     pub(super) fn wake_orphans(&mut self, now: Mono) {
         let is_orphan = |copy: &Copy| !matches!(copy.role, Role::Leader(_)) && copy.leader().is_none();
         let waiting = self.copies.iter_mut().filter(|(_, copy)| copy.canvassed > 0 && is_orphan(copy));

@@ -1,4 +1,4 @@
-//! One copy of a partition: the role that it has, apart from what its log says.
+//! The in-memory state of one replica of a partition: its role, as distinct from what its log records.
 
 use core::ops::RangeInclusive;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,61 +14,60 @@ use super::leading::Leading;
 use super::moves::Mandate;
 use super::position::Position;
 
-/// One copy.
+/// One replica.
 #[derive(Debug)]
 pub(super) struct Copy {
     pub(super) me: ReplicaId,
-    /// Who votes until the log names others.
+    /// The voters until the log names others.
     pub(super) initial: Voters,
-    /// Who is to have a copy. Those who do not vote yet learn first.
+    /// The desired replicas. Those that are not voters yet catch up as learners first.
     pub(super) wanted: Voters,
     pub(super) mandate: Mandate,
-    /// The epochs in which it has led last, with no other leader in between.
+    /// The last range of epochs in which this replica led, with no other leader in between.
     pub(super) reign: Option<RangeInclusive<LeaderEpoch>>,
-    /// The newest epoch that it knows. What must not be forgotten of it stands in the log: votes, and starts of epochs.
+    /// The newest known epoch. The parts that must be durable are in the log: votes and epoch starts.
     pub(super) epoch: LeaderEpoch,
     pub(super) role: Role,
-    /// So many copies have to have records before whoever waits for them is told.
+    /// The number of replicas that must have a record before waiting requests are acknowledged.
     pub(super) in_sync_min: usize,
-    /// Who was in sync when it last stood.
+    /// The in-sync replicas when this replica last stood for election.
     pub(super) in_sync_before: InSyncBefore,
-    /// It hears of every deletion that concerns it from this node, which leads in this epoch: that one forgets none before this copy
-    /// has it.
+    /// The leader and epoch from which this replica receives every relevant tombstone. That leader removes none before this replica has it.
     pub(super) heard_from: Option<(NodeId, LeaderEpoch)>,
-    /// It was elected since others were given up: its log names only voters that are there.
+    /// Whether it was elected since other replicas were declared lost, so that its log names only surviving voters.
     pub(super) has_gone_on: bool,
-    /// Most voters are lost for good, and people accept that: these are all copies that are left, and elect only together.
+    /// If most voters are permanently lost and an operator has accepted that: all surviving replicas, which elect only unanimously.
     pub(super) heirs: Option<Voters>,
-    /// Where the log of another heir ends that has more than this copy; people were told of it.
+    /// The log end of another survivor that has more than this replica, as already reported to operators.
     pub(super) ahead: Position,
-    /// Other copies that are damaged, and when each last said so.
+    /// The other replicas that are damaged, and when each last reported it.
     pub(super) damaged: BTreeMap<ReplicaId, Mono>,
-    /// How often it has stood since there was a leader.
+    /// The number of elections it has stood in since there was a leader.
     pub(super) tries: u32,
-    /// How often it has asked whether it would be voted for since then.
+    /// The number of pre-votes it has started since there was a leader.
     pub(super) canvassed: u32,
-    /// When it stands, if no leader is heard before.
+    /// When it stands for election unless it hears from a leader first.
     pub(super) stands_at: Option<Mono>,
 }
 
-/// What a copy does.
+/// The role of a replica.
 #[derive(Debug)]
 pub(super) enum Role {
-    /// It follows a leader, or waits for one.
+    /// The replica follows a leader, or waits for one.
     Follower(Following),
-    /// It asks whether it would be voted for.
+    /// The replica is running a pre-vote.
     Canvassing {
-        /// Who would.
+        /// The replicas that granted a pre-vote.
         willing: BTreeSet<ReplicaId>,
     },
-    /// It asks for votes.
+    /// The replica is requesting votes.
     Candidate {
-        /// Who has voted for it.
+        /// The replicas that have voted for it.
         votes: BTreeSet<ReplicaId>,
-        /// Who is to vote from then on, where that is why it stands.
+        /// The new voters, if the election is held to change them.
         voters: Option<Voters>,
     },
-    /// It leads.
+    /// The replica is the leader.
     Leader(Leading),
 }
 
@@ -76,15 +75,15 @@ pub(super) enum Role {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Following {
     pub(super) leader: Option<Peer>,
-    /// Both logs are equal up to here.
+    /// The position up to which both logs are known to match.
     pub(super) proven: Position,
-    /// The leader was told that it is durable up to here.
+    /// The durable position last reported to the leader.
     pub(super) told: Position,
     /// The leader's newest round.
     pub(super) round: u32,
-    /// What it last said to be committed.
+    /// The commit offset that the leader last reported.
     pub(super) committed: Option<Offset>,
-    /// When this copy had all of that. Whoever was away has to come to it once before it may lag.
+    /// When this replica last had everything committed. After an absence it must catch up once before it may lag.
     pub(super) pace: Pace,
 }
 
@@ -111,8 +110,8 @@ impl Copy {
         }
     }
 
-    /// It follows `leader` in `epoch`. In that one's log no epoch behind `before` stands in front of it: where it has led that long, as
-    /// when its voters change or it stood still, nobody has led in between, and this copy goes on as before.
+    /// Records that this replica follows `leader` in `epoch`, whose log has no epoch between `before` and `epoch`. If the same node has led
+    /// throughout, as after a voter change or a pause, the tombstone guarantee in `heard_from` carries over.
     pub(super) fn note_leader(&mut self, leader: NodeId, epoch: LeaderEpoch, before: LeaderEpoch) {
         if let Some((node, heard_in)) = &mut self.heard_from
             && *node == leader
@@ -122,7 +121,7 @@ impl Copy {
         }
     }
 
-    /// The peer that it follows.
+    /// Returns the leader that this replica follows.
     pub(super) fn leader(&self) -> Option<Peer> {
         match &self.role {
             Role::Follower(following) => following.leader,
@@ -131,7 +130,7 @@ impl Copy {
     }
 }
 
-/// Whether `those` are enough to elect: more than half of the voters or, where that many are lost, all heirs.
+/// Returns whether `those` form a quorum: more than half of the voters or, if that many are lost, all survivors.
 pub(super) fn are_enough(
     heirs: Option<&Voters>,
     Voters(voters): &Voters,

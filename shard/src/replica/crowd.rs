@@ -1,6 +1,6 @@
-//! Very many partitions whose copies are silent fill the room for batches that wait for a majority. What is left of it is for those whose
-//! copies answer, and of a partition that was idle nobody can say that: its copies had nothing to answer. It goes by what their nodes do
-//! for others.
+//! Lets idle partitions use the reserve of the budget for uncommitted batches. Many partitions with unresponsive replicas can fill that
+//! budget, and the remainder is reserved for partitions whose replicas respond. An idle partition's replicas have had nothing to respond
+//! to, so it is judged by how their nodes respond for other partitions.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -14,12 +14,11 @@ use crate::time::Mono;
 use super::Replicas;
 use super::copy::Role;
 
-/// A node whose copies lack something for so long, while a majority waits for it, is silent.
+/// A node is considered unresponsive if its replicas lag for this long while a majority is waiting for it.
 const SILENT_AFTER: Duration = Duration::from_secs(1);
 
 impl Replicas {
-    /// While that room is nearly full, idle partitions may have some of the rest if a majority of their copies is on nodes that are not
-    /// silent.
+    /// While the budget is nearly full, grants the reserve to idle partitions that have a majority of replicas on responsive nodes.
     pub(super) fn look_for_crowd(&self, now: Mono, store: &mut Store) {
         if !store.is_crowded() {
             return;
@@ -40,7 +39,7 @@ impl Replicas {
         }
         silent.retain(|node| self.is_heard(*node));
         if silent.is_empty() {
-            // It is too early to tell who is, or so much is merely on its way.
+            // It is too early to tell which nodes are unresponsive, or the data is merely in flight.
             return;
         }
         for id in idle {

@@ -1,14 +1,14 @@
-//! Whether a copy can go on with the log of a leader that has forgotten deletions.
+//! Decides whether a replica can continue from the log of a leader that has removed tombstones.
 //!
-//! Compaction forgets a deletion when all copies have had it for long enough. A copy that begins anew may get what was deleted from
-//! one leader and go on with the next, which has forgotten both: then nobody would ever tell it, and the record would be back once that
-//! copy leads. So each copy remembers below which offset deletions may be gone from its log, and leaders say it with all that they
-//! send. Who ends below that begins anew with this leader, as a damaged copy does. From then on that one forgets no deletion that this
-//! copy does not have, so it goes on where it is: also in the leader's next epoch, and after a restart, for which the leader remembers
-//! how far each copy has come.
+//! Compaction removes a tombstone once all replicas have had it for long enough. A replica that is being rebuilt may receive a deleted
+//! record from one leader and continue with the next, which has removed both the record and its tombstone. The record would then reappear
+//! once that replica leads. So each replica tracks the offset below which tombstones may be missing from its log, and leaders include it in
+//! everything they send. A replica whose log ends below that offset restarts from this leader, as a damaged replica does. From then on the
+//! leader removes no tombstone that the replica lacks, so the replica can continue where it is. That also holds in the leader's next epoch
+//! and after a restart, for which the leader tracks each replica's progress.
 //!
-//! A copy that refuses an append says nothing of its log, as if that had been lost. None that votes has to: all copies had what is
-//! forgotten, so only one that has begun anew since can end before it.
+//! A replica that rejects an append reports nothing about its log, as if the log were lost. A voter never has to: all replicas had the
+//! removed tombstones, so only one that has restarted since can end before them.
 
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
 
@@ -17,8 +17,8 @@ use crate::store::Store;
 use super::Replicas;
 
 impl Replicas {
-    /// Whether this copy hears of all deletions that concern it when it goes on with the log of the leader of `epoch`, from which those
-    /// below `forgotten_upto` may be gone.
+    /// Returns whether this replica receives all relevant tombstones if it continues from the log of the leader of `epoch`, in which those
+    /// below `forgotten_upto` may be missing.
     pub(super) fn hears_of_deletions(
         &mut self,
         id: PartitionId,
@@ -30,7 +30,7 @@ impl Replicas {
             return false;
         };
         let (end, known_upto) = (partition.end(), partition.forgotten_upto());
-        // Who has no records has none that was deleted; but it may wait for a marker, which goes as deletions do.
+        // A replica without records has no deleted ones, but it may be waiting for a marker, which is removed like a tombstone.
         let has_nothing = end == partition.log_start() && partition.transactions().open().next().is_none();
         let may_go_on = has_nothing || copy.heard_from.is_some_and(|(_, heard_in)| heard_in == epoch);
         let hears = end >= forgotten_upto

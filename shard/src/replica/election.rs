@@ -1,4 +1,4 @@
-//! Who leads: candidates ask whether they would be voted for, then make their own vote durable and ask for others.
+//! Leader election. A candidate first runs a pre-vote, then makes its own vote durable and requests the votes of the others.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -22,10 +22,10 @@ use super::{RANK_STEP, RETRY_AFTER, Replicas};
 pub(super) type Head = (PartitionId, LeaderEpoch, ReplicaId);
 
 impl Replicas {
-    /// Asks the others whether they would vote for this copy: one that was cut off, or is behind, disturbs nobody that way.
+    /// Starts a pre-vote, so that a replica that is partitioned or behind does not disrupt the others.
     ///
-    /// One that cannot lead asks as if its log were empty, so that others stand. It may have led before its node restarted, or its shard stood
-    /// still: those that still follow it would wait for it as long as the node is there.
+    /// A replica that cannot lead sends the request as if its log were empty, so that others stand. It may have been the leader before its
+    /// node restarted or its shard paused, and its followers would otherwise wait for it as long as the node is reachable.
     pub(super) fn canvass(&mut self, now: Mono, id: PartitionId, store: &mut Store) {
         if self.is_leader(id) {
             return;
@@ -33,12 +33,12 @@ impl Replicas {
         let Some(partition) = store.partition(id) else { return };
         let (end, has_led) = (partition.shape().end_position(), partition.is_led_here());
         if has_led && self.may_lead() && self.is_follower(id) {
-            // It led until its shard stood still. The others are not asked first, and who waits for a majority waits on.
+            // It was the leader until its shard paused. Skip the pre-vote, so that requests waiting for a majority keep waiting.
             return self.stand(now, id, None, store);
         }
         store.step_down(id);
         if has_led {
-            // It stood again, to change the voters or after a pause, and got no answer.
+            // It stood again, to change the voters or after a pause, and got no response.
             self.note_change(id, None);
         }
         let (can_lead, voters) = (self.can_lead(id, store), self.voters(id, store));
@@ -50,7 +50,7 @@ impl Replicas {
             copy.role = Role::Canvassing { willing };
         }
         copy.canvassed += 1;
-        // One that nobody can decide keeps no others waiting.
+        // An election without a reachable majority takes no slot.
         let is_there = |voter: &&ReplicaId| voter.node == me.node || self.is_heard(voter.node);
         if voters.0.iter().filter(is_there).count() * 2 > voters.0.len() {
             self.elections.begin(now, id);
@@ -66,13 +66,13 @@ impl Replicas {
         }
     }
 
-    /// Whether copies here can lead: the log takes their votes, and the node is not about to stop.
+    /// Returns whether local replicas may lead: the log accepts their votes, and the node is not about to stop.
     pub(super) fn may_lead(&self) -> bool {
         !self.is_stalled && !self.is_leaving
     }
 
-    /// Whether this copy can: it also has a vote, and its log is whole. Of the only voter, files may be missing: no other has more, and
-    /// what is there can be read. It takes no records then.
+    /// Returns whether this replica can lead, which also requires that it is a voter and its log is intact. A sole voter may lead with
+    /// missing files, because no replica has more and the rest can be read. It then accepts no records.
     pub(super) fn can_lead(&self, id: PartitionId, store: &Store) -> bool {
         let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { return false };
         let Voters(voters) = self.voters(id, store);
@@ -87,7 +87,7 @@ impl Replicas {
         matches!(self.copies.get(&id).map(|copy| &copy.role), Some(Role::Follower(_)))
     }
 
-    /// Another copy asks for a vote, or whether it would get one.
+    /// Handles a vote or pre-vote request from another replica.
     pub(super) fn handle_asked(
         &mut self,
         now: Mono,
@@ -111,17 +111,19 @@ impl Replicas {
         };
         let is_behind = position < own;
         let was_given = vote == Vote { epoch, candidate: Some(candidate.node) };
-        // An epoch that has a leader needs no other.
+        // An epoch that already has a leader needs no other.
         let lacks_leader = epoch > known || epoch == known && copy.leader().is_none();
         let granted = match is_real {
             false => !has_leader && epoch > known && !is_behind && is_sound,
             true => was_given || lacks_leader && vote.epoch < epoch && !is_behind && is_sound,
         };
-        // Its leader leads no longer, or it would not ask, and may hear no answer although it is heard.
+        // The request shows that this replica's leader has stepped down. That node may be unable to receive responses, although it can
+        // send.
         let is_left_alone = is_its_leader && !is_real && epoch > known;
-        // Where votes take long to be durable, who has less asks again before its own is: the election that is under way goes on.
+        // If votes are slow to become durable, a replica with less data retries before this one's vote is. Let the current election
+        // continue.
         let is_standing = !is_real && matches!(copy.role, Role::Candidate { .. }) && self.elections.has(id);
-        // The newer log is here. One that cannot lead would only ask back, and be asked again.
+        // This replica has the newer log. If it could not lead, it would only send a request back and get another.
         let is_better = is_behind && !has_leader && !is_standing && self.can_lead(id, store);
         if self.is_leader(id) {
             self.handle_unheard(now, head, is_real, store);
@@ -136,10 +138,11 @@ impl Replicas {
         self.outbox.send(candidate.node, Message { partition: id, epoch, from: me, body });
     }
 
-    /// This copy leads, and another one that asks for votes does not hear it.
+    /// Handles a vote request on the leader, which means that the candidate is not receiving its messages.
     fn handle_unheard(&mut self, now: Mono, (id, epoch, candidate): Head, is_real: bool, store: &mut Store) {
         if is_real {
-            // In a newer epoch a majority would vote for that one: it does not hear this leader, which may hear all of them.
+            // A majority would vote for the candidate in a newer epoch, so it does not receive from this leader, even if the leader
+            // receives from all.
             self.observe(now, id, epoch, store);
         }
         if let Some(Role::Leader(leading)) = self.copies.get_mut(&id).map(|copy| &mut copy.role) {
@@ -148,8 +151,8 @@ impl Replicas {
         }
     }
 
-    /// The copy here has passed over what its leader on that node said, and takes it now. A leader that is asked for a vote finds out at
-    /// once what is lacking here; by itself it does so only after a while.
+    /// Prompts `leader` to resend messages that the local replica ignored and now accepts. A leader that gets a vote request immediately
+    /// probes what is missing here. Otherwise it does so only after a delay.
     pub fn ask_again(&mut self, id: PartitionId, leader: NodeId) {
         let Some(copy) = self.copies.get(&id) else { return };
         let body = Body::AskVote { position: Position::default(), is_real: false };
@@ -157,8 +160,8 @@ impl Replicas {
         self.outbox.send(leader, message);
     }
 
-    /// This copy has no leader any more, as another one that asks for votes lets it know. It stands if that one does not do so first, or at
-    /// once where it is the better candidate.
+    /// Schedules an election after another replica's vote request has shown that there is no leader. This replica stands unless the other
+    /// does so first, or immediately if it is the better candidate.
     fn stand_soon(
         &mut self,
         now: Mono,
@@ -168,23 +171,23 @@ impl Replicas {
         store: &Store,
     ) {
         if self.is_follower(id) {
-            // Whoever stands first has this copy's vote.
+            // The first candidate to stand gets this replica's vote.
             self.forget_leader(id);
         }
-        // Others may have been asked at the same moment, and would take each other's votes.
+        // Stagger by rank, because others may have received the request at the same time and would split the vote.
         let after = if is_better { Duration::ZERO } else { RETRY_AFTER };
         let rank = self.rank_behind(store, id, candidate.node);
         self.arm(id, now + after + RANK_STEP * rank);
     }
 
-    /// Votes for another copy, which hears of it when that is durable.
+    /// Votes for another replica. The response is sent once the vote is durable.
     fn give_vote(&mut self, now: Mono, (id, epoch, candidate): Head, was_given: bool, store: &mut Store) {
         if !was_given {
             self.observe(now, id, epoch, store);
             if store.vote(id, Vote { epoch, candidate: Some(candidate.node) }).is_err() {
                 return;
             }
-            // Whoever it asked for the next epoch may still say yes, and would have it stand against the one that it votes for.
+            // Abandon any pre-vote. A late grant would make this replica stand against the candidate that it voted for.
             self.forget_leader(id);
             self.arm_for_retry(now, id);
         }
@@ -194,7 +197,7 @@ impl Replicas {
         self.outbox.send_after(store.logged_upto(), candidate.node, message);
     }
 
-    /// A vote, or the word that there would be one.
+    /// Handles a response to a vote or pre-vote request.
     pub(super) fn handle_voted(
         &mut self,
         now: Mono,
@@ -232,7 +235,7 @@ impl Replicas {
         }
     }
 
-    /// A newer epoch has begun, or somebody stands for it.
+    /// Steps down if `epoch`, which has begun or has a candidate, is newer than the known one.
     pub(super) fn observe(&mut self, now: Mono, id: PartitionId, epoch: LeaderEpoch, store: &mut Store) {
         if let Some(copy) = self.copies.get_mut(&id)
             && epoch > copy.epoch
@@ -242,9 +245,9 @@ impl Replicas {
         }
     }
 
-    /// Neither leads nor stands any longer, and waits for another one to lead.
+    /// Stops leading or standing, and waits for another replica to lead.
     pub(super) fn step_down(&mut self, now: Mono, id: PartitionId, store: &mut Store) {
-        // A leader that stands again, to change the voters or after a pause, counts as leader until then.
+        // A leader that stands again, to change the voters or after a pause, still counts as the leader until now.
         let has_led = store.partition(id).is_some_and(Partition::is_led_here);
         let is_standing = !self.is_leader(id) && !self.is_follower(id);
         store.step_down(id);
@@ -259,7 +262,7 @@ impl Replicas {
         self.arm_for_retry(now, id);
     }
 
-    /// Follows nobody any more.
+    /// Becomes a follower without a leader.
     pub(super) fn forget_leader(&mut self, id: PartitionId) {
         if let Some(copy) = self.copies.get_mut(&id) {
             let was_known = copy.leader().is_some() || matches!(copy.role, Role::Leader(_));
@@ -271,8 +274,8 @@ impl Replicas {
         }
     }
 
-    /// Votes for itself in a new epoch; the others are asked when that is durable, with all that stands before it. The voters of
-    /// before elect; `wanted` take their place with the epoch.
+    /// Starts an election by voting for itself in a new epoch. Votes are requested once that vote and everything before it are durable. The
+    /// current voters elect, and `wanted` replace them when the epoch starts.
     pub(super) fn stand(&mut self, now: Mono, id: PartitionId, wanted: Option<Voters>, store: &mut Store) {
         let voters = self.voters(id, store);
         let Some(partition) = store.partition(id) else { return };
@@ -298,17 +301,17 @@ impl Replicas {
         }
     }
 
-    /// A majority has voted for this copy.
+    /// Becomes the leader after a majority has voted for this replica.
     fn win(&mut self, now: Mono, id: PartitionId, mut voters: Voters, store: &mut Store) {
         let Some(partition) = store.partition(id) else { return };
         let before = partition.shape().end_position();
         let Some(copy) = self.copies.get_mut(&id) else { return };
         if !copy.has_gone_on {
-            // It may have been about to change others when these were given up.
+            // It may have been about to change other voters when these were declared lost.
             voters.0.retain(|voter| !self.lost.contains(voter));
         }
         if copy.heirs.take().is_some() {
-            // The others lack what it has, and learn that before they vote.
+            // The others lack records that it has, and must catch up before they become voters.
             voters = Voters(vec![copy.me]);
         }
         let leading = Leading::new(copy.others(&voters).into_iter(), before, now);

@@ -1,18 +1,19 @@
-//! Batches without records that compaction put in the place of several. A copy may have some of those: it gets, and takes, one for the
-//! rest.
+//! Handles empty batches with which compaction has replaced several batches. A replica may already have some of those, so it is sent, and
+//! accepts, an empty batch for the remaining offsets.
 
 use bytes::Bytes;
 use ringmain_wire::batch::{BatchHeader, HEADER_BYTES, blank};
 use ringmain_wire::ids::Offset;
 
-/// What a copy that has everything below `from` lacks of such a batch. None where it is another one, or does not reach across that offset.
+/// Returns the part of an empty batch that a replica with everything below `from` lacks. Returns `None` for any other batch, or one that
+/// does not span `from`.
 pub(super) fn rest_of(header: &BatchHeader, from: Offset) -> Option<[u8; HEADER_BYTES]> {
     let is_emptied = header.records == 0 && !header.is_idempotent();
     let is_across = header.base_offset < from && from < header.next_offset();
     (is_emptied && is_across).then(|| blank(from, header.next_offset(), header.leader_epoch))
 }
 
-/// A batch, with where it begins and ends, as a copy is to get it that has everything below `from`.
+/// Clips a batch, given with its base and next offsets, for a replica that has everything below `from`.
 pub(super) fn clipped(batch: (Offset, Offset, Bytes), from: Offset) -> (Offset, Offset, Bytes) {
     let (base_offset, next_offset, bytes) = &batch;
     if !(*base_offset < from && from < *next_offset) {

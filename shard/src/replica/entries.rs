@@ -1,4 +1,4 @@
-//! What a leader sends of its log: batches and starts of epochs, as they follow each other.
+//! Builds the entries that a leader sends from its log: batches and epoch starts, in order.
 
 use bytes::Bytes;
 use ringmain_wire::ids::Offset;
@@ -9,11 +9,10 @@ use super::emptied::clipped;
 use super::message::Entry;
 use super::position::Position;
 
-/// Bytes of batches in one append; one batch is sent in any case.
+/// The maximum size of the batches in one append. At least one batch is always sent.
 const APPEND_BYTES_MAX: usize = 1 << 20;
 
-/// Entries behind a position of the partition's log that are in memory, where they end, and their bytes. None when the first of
-/// them is not.
+/// Returns the in-memory entries after `position`, their end position and their size. Returns `None` if the first one is not in memory.
 pub(super) fn entries_behind(
     partition: &Partition,
     position: Position,
@@ -27,7 +26,7 @@ pub(super) fn entries_behind(
     Some(entries_of(partition, position, batches))
 }
 
-/// The same out of these batches of the partition: where each begins and ends, and its bytes.
+/// Builds the entries after `position` from `batches`, each given as base offset, next offset and bytes.
 pub(super) fn entries_of(
     partition: &Partition,
     position: Position,

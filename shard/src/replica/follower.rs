@@ -1,4 +1,4 @@
-//! What a leader knows of one follower, and what that is sent next.
+//! The leader's state for one follower, which determines what to send it next.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -17,60 +17,60 @@ use super::position::Position;
 use super::roll_call::Calls;
 use super::status::Said;
 
-/// Bytes of batches of one partition that a follower may owe an answer for.
+/// The maximum unacknowledged batch bytes per follower and partition.
 const UNANSWERED_BYTES_MAX: usize = 4 << 20;
-/// The same while it is sent what is no longer in memory: more would only wait for its disk, and keep that from everything else.
+/// The lower limit that applies while catching up from segments. More would only queue for the follower's disk and delay its other work.
 const PIECES_UNANSWERED_BYTES_MAX: usize = 1 << 20;
-/// A follower that owes an answer for so long is asked whether it has what it was sent.
+/// A follower that owes a response for this long is probed for whether it has what it was sent.
 pub(super) const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
-/// One that had no room for that is asked so soon, and waited for twice as long each time that it still has none.
+/// The initial delay before probing a follower that lacked capacity. It doubles each time the follower still has none.
 pub(super) const ROOM_WITHIN: Duration = Duration::from_millis(50);
 
-/// One other copy.
+/// The leader's view of one other replica.
 #[derive(Debug)]
 pub(super) struct Follower {
     pub(super) id: ReplicaId,
     pub(super) round: u32,
-    /// What is sent next stands behind this.
+    /// The position after which the next append starts.
     pub(super) next: Position,
-    /// It has this leader's log durably up to here; none before its epoch has begun there.
+    /// The offset up to which it durably has this leader's log. `None` until it has the start of this leader's epoch.
     pub(super) matched: Option<Offset>,
-    /// The same also before that, once it has taken anything of that log: it knows what is deleted below.
+    /// Like `matched`, but set as soon as it has accepted anything from this log. It has the tombstones below this offset.
     pub(super) taken: Option<Offset>,
-    /// How far it is by its last answer, for people: one that is being filled is far behind the beginning of this leader's epoch.
+    /// Its progress according to its last response, for reporting. A replica being filled is far behind the start of this leader's epoch.
     pub(super) reached: Option<Offset>,
     pub(super) unanswered: VecDeque<Sent>,
     pub(super) unanswered_bytes: usize,
     pub(super) answered: Mono,
-    /// It had no room for what it was sent.
+    /// It lacked the capacity for what it was sent.
     pub(super) lacks_room: bool,
-    /// How long it is given to find room.
+    /// How long it is given to free capacity.
     pub(super) room_within: Duration,
-    /// From here on it was sent the same again as soon as it said that it lacks it.
+    /// The position from which entries were last resent immediately after it reported them missing.
     pub(super) tried_again: Option<Position>,
     pub(super) told_high_watermark: Offset,
     pub(super) told_log_start: Offset,
     pub(super) pace: Pace,
-    /// When it was last looked at, it voted and was in sync.
+    /// Whether it was an in-sync voter at the last check.
     pub(super) was_in_sync: bool,
-    /// None before it has said anything since its node was connected.
+    /// `None` until it has responded since its node connected.
     pub(super) said: Option<Said>,
-    /// When it was last looked at, it had been sent all that there was.
+    /// Whether it had been sent everything at the last check.
     pub(super) was_sent_all: bool,
-    /// It is to be sent an append although there is nothing new.
+    /// It must be sent an append even if there is nothing new.
     pub(super) is_new: bool,
-    /// What it needs next is not in memory.
+    /// Set if what it needs next is not in memory.
     pub(super) lags: Option<Lag>,
-    /// It is damaged, and begins anew with whatever it is sent next.
+    /// It is damaged, and restarts from whatever it is sent next.
     pub(super) replaces: bool,
-    /// What it said of earlier rounds was of a log that it no longer has.
+    /// Responses from earlier rounds describe a log that it no longer has.
     pub(super) counts_from: u32,
     pub(super) asked: Asked,
     pub(super) calls: Calls,
 }
 
-/// Whether a follower was asked if it has what it was sent. On a slow link that may be under way for long, and is sent again only to
-/// one that says that it lacks it.
+/// Whether a follower was probed for what it was sent. On a slow link data may be in flight for a long time, so it is resent only if the
+/// follower reports it missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Asked {
     No,
@@ -78,18 +78,18 @@ pub(super) enum Asked {
     Yes,
 }
 
-/// How a follower gets what is not in memory.
+/// How a follower gets entries that are not in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lag {
-    /// Out of a segment.
+    /// From a segment.
     Segment,
-    /// The log no longer has it: it begins anew.
+    /// The log no longer has them, so the follower restarts.
     Restart,
     /// A segment is being read.
     Reading,
 }
 
-/// An append without an answer.
+/// An unacknowledged append.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sent {
     pub(super) previous: Position,
@@ -127,7 +127,7 @@ impl Follower {
         }
     }
 
-    /// The position up to which there is no doubt, as far as this leader knows.
+    /// Returns the position before the oldest unacknowledged append, or `next` if there is none.
     pub(super) fn sent_before(&self) -> Position {
         self.unanswered.front().map_or(self.next, |sent| sent.previous)
     }
@@ -155,12 +155,12 @@ impl Follower {
         }
     }
 
-    /// Whether it has said nothing since its node was connected. Its answer may be lost: that comes on another connection.
+    /// Returns whether it has not responded since its node connected. Its response uses another connection and may be lost.
     pub(super) const fn is_unheard(&self) -> bool {
         self.said.is_none() && self.lags.is_none() && !self.replaces
     }
 
-    /// Whether it has owed an answer, or had no room, for too long.
+    /// Returns whether it has owed a response, or lacked capacity, for too long.
     pub(super) fn is_overdue(&self, now: Mono) -> bool {
         let within = if self.lacks_room { self.room_within } else { ANSWERED_WITHIN };
         (!self.unanswered.is_empty() || self.is_unheard() || self.calls.is_owed())
@@ -175,7 +175,7 @@ impl Follower {
         self.ask_anew();
     }
 
-    /// It is damaged, and the others are enough: it is filled anew. What it has said of its log counts no more.
+    /// Starts refilling a damaged follower, once the others form a majority without it. Its earlier acknowledgements no longer count.
     pub(super) fn replace(&mut self) {
         if !self.replaces {
             self.replaces = true;
@@ -188,18 +188,18 @@ impl Follower {
         }
     }
 
-    /// Whether it is to begin anew, and has not been told where.
+    /// Returns whether it must restart and has not yet been told from where.
     pub(super) fn waits_to_begin_anew(&self) -> bool {
         self.replaces && self.unanswered.is_empty()
     }
 
-    /// It goes on with the log that it has.
+    /// Cancels the refill, so that it continues with its existing log.
     pub(super) fn keep(&mut self) {
         (self.replaces, self.reached) = (false, None);
         self.go_back(self.next);
     }
 
-    /// It is to begin anew at `offset`, where the batch begins that holds the log start.
+    /// Builds a restart message for `offset`, the base offset of the batch that contains the log start.
     pub(super) fn restart(&mut self, now: Mono, partition: &Partition, offset: Offset) -> Body {
         let (position, state) = partition.beginning(offset);
         self.go_back(position);
@@ -210,11 +210,11 @@ impl Follower {
         Body::Restart(Restart { round, state, replaces: self.replaces })
     }
 
-    /// The next append for it: what it lacks, or what else there is to tell, and then whether it has all that if it is to be asked.
+    /// Returns the next append: missing entries or updated offsets, or else an empty probe if one is due.
     pub(super) fn poll_append(&mut self, now: Mono, partition: &Partition) -> Option<Body> {
         let news = self.poll_news(now, partition);
         if news.is_none() && self.is_new && self.lags == Some(Lag::Segment) {
-            // It has to wait for what it lacks, and hears at once that there is something.
+            // It must wait for a segment read, but is told immediately that there is more.
             (self.is_new, self.told_high_watermark) = (false, partition.high_watermark());
             return Some(self.append(partition, self.next, Vec::new()));
         }
@@ -225,7 +225,7 @@ impl Follower {
         news
     }
 
-    /// None also where it owes too many answers, or needs what is not in memory.
+    /// Returns an append with new entries or offsets. Also returns `None` if too much is unacknowledged or the entries are not in memory.
     pub(super) fn poll_news(&mut self, now: Mono, partition: &Partition) -> Option<Body> {
         if self.unanswered_bytes >= UNANSWERED_BYTES_MAX || self.lags.is_some() {
             return None;
@@ -235,7 +235,8 @@ impl Follower {
             return None;
         };
         let (high_watermark, log_start) = (partition.high_watermark(), partition.log_start());
-        // Other nodes serve by what is committed of the metadata. Of others it can wait for records, or for the next look.
+        // Other nodes serve from the committed metadata. For other partitions the high watermark can wait for more records or the next
+        // periodic check.
         let has_watermark =
             partition.id() == PartitionId::METADATA && self.told_high_watermark < high_watermark;
         let had_all = core::mem::replace(&mut self.was_sent_all, entries.is_empty());
@@ -258,7 +259,7 @@ impl Follower {
         Some(self.append(partition, previous, entries))
     }
 
-    /// Tells it what stands behind `previous`, and what else there is to tell.
+    /// Builds an append with the entries after `previous` and the leader's current offsets.
     pub(super) fn append(&self, partition: &Partition, previous: Position, entries: Vec<Entry>) -> Body {
         Body::Append(Append {
             round: self.round,
@@ -270,7 +271,7 @@ impl Follower {
         })
     }
 
-    /// These entries out of a segment are on their way.
+    /// Records that entries from a segment were sent.
     pub(super) fn handle_sent(&mut self, now: Mono, end: Position, bytes: usize) {
         self.unanswered.push_back(Sent { previous: self.next, end, bytes });
         self.unanswered_bytes += bytes;
@@ -279,17 +280,17 @@ impl Follower {
         self.is_new = false;
     }
 
-    /// Whether more may be read for it.
+    /// Returns whether more may be read from segments for this follower.
     pub(super) const fn has_room_for_pieces(&self) -> bool {
         self.unanswered_bytes < PIECES_UNANSWERED_BYTES_MAX
     }
 
-    /// Whether nothing may follow before it says that it has begun anew.
+    /// Returns whether nothing more may be sent until it confirms its restart.
     pub(super) const fn is_being_replaced(&self) -> bool {
         self.replaces
     }
 
-    /// Whether an answer in this round is about the log that it has now.
+    /// Returns whether a response from `round` describes its current log.
     pub(super) const fn counts(&self, round: u32) -> bool {
         round.wrapping_sub(self.counts_from) <= u32::MAX / 2
     }
@@ -302,7 +303,7 @@ impl Follower {
             self.matched = self.matched.max(Some(position.offset));
             self.pace.handle_matched(now, position.offset, end);
         }
-        // Who only says that it begins anew has taken nothing yet.
+        // A follower that only confirms its restart has not accepted any entries yet.
         let takes = self.unanswered.front().is_some_and(|sent| sent.previous < position);
         if takes {
             (self.lacks_room, self.room_within) = (false, ROOM_WITHIN);
@@ -318,19 +319,21 @@ impl Follower {
         }
     }
 
-    /// Whether one that lacks what stands behind `next` has got that and had no room for it. Who was asked since does not have it.
+    /// Returns whether a follower that lacks the entries after `next` received them but had no capacity. After a probe, it simply does not
+    /// have them.
     pub(super) fn has_no_room(&self, next: Position) -> bool {
         !self.unanswered.is_empty() && self.asked != Asked::Yes && next == self.sent_before()
     }
 
-    /// Whether that is to be sent again at once: it says so when it has room. Once, because it may be wrong.
+    /// Returns whether to resend immediately, since a follower reports missing entries once it has capacity. This happens only once per
+    /// position, because it may be wrong.
     pub(super) fn may_have_room(&mut self, next: Position) -> bool {
         self.tried_again.replace(next) != Some(next)
     }
 
-    /// Below this offset deletions may be gone from the leader's log that this copy does not know of.
+    /// Returns the offset below which the leader's log may lack tombstones that this follower has not seen.
     ///
-    /// What it has taken it has on stable storage, with the deletions in there; those behind that are not forgotten before it has them.
+    /// The entries that it has accepted are durable, including their tombstones. Later tombstones are not removed until it has them.
     pub(super) fn forgotten_upto(&self, partition: &Partition) -> Offset {
         let forgotten_upto = partition.forgotten_upto();
         self.taken.map_or(forgotten_upto, |taken| forgotten_upto.min(taken))

@@ -1,4 +1,4 @@
-//! What a follower does with its leader's log: takes what follows, and cuts what conflicts.
+//! The follower side of replication: appends the leader's entries and truncates conflicting ones.
 
 use ringmain_wal::state::{PartitionState, Vote};
 use ringmain_wire::batch::{BatchHeader, check};
@@ -20,7 +20,7 @@ use super::position::{LogShape, Position};
 use super::refill::{gives_none, no_vote};
 
 impl Replicas {
-    /// A leader tells what stands in its log.
+    /// Handles an append from a leader.
     pub(super) fn handle_append<M>(
         &mut self,
         now: Mono,
@@ -41,14 +41,14 @@ impl Replicas {
         }
         self.follow(now, peer, id, epoch, store);
         if store.partition(id).is_none_or(Partition::is_damaged) {
-            // It says so by itself, and that it has heard this.
+            // A damaged replica reports its damage separately, along with the round that it has seen.
             if let Some(Role::Follower(following)) = self.copies.get_mut(&id).map(|copy| &mut copy.role) {
                 following.round = following.round.max(append.round);
             }
             return;
         }
-        // The first append of a leader begins with the start of its epoch, whatever this copy has: a leader that stood in vain has left
-        // out epochs that nobody has led.
+        // A leader's first append begins with the start of its epoch, whatever this replica has. Failed elections may have left epochs
+        // without a leader.
         if let Some(Entry::EpochStart { epoch: begun, .. }) = append.entries.first()
             && *begun == epoch
             && let Some(copy) = self.copies.get_mut(&id)
@@ -69,13 +69,13 @@ impl Replicas {
         self.note_room(id, lacking);
         self.catching_up.handle_copied(appended_to(store) - appended_before);
         note_marks(id, &append, proven, store);
-        // Who stood still first reads what was said before that.
+        // After a pause, the first messages read are stale.
         let is_current = !self.has_just_woken();
         if let Some(copy) = self.copies.get_mut(&id)
             && let Role::Follower(following) = &mut copy.role
         {
             following.proven = following.proven.max(proven);
-            // What comes late was said before this copy began anew, perhaps, and more may be committed since.
+            // A delayed append may predate this replica's restart, and more may have been committed since.
             if append.round >= following.round {
                 (following.round, following.committed) = (append.round, Some(append.high_watermark));
                 if let Some(partition) = store.partition(id).filter(|_| is_current) {
@@ -87,7 +87,7 @@ impl Replicas {
         self.look_for_votes(id, store);
     }
 
-    /// Why this copy cannot go on with what the leader of `epoch` sends; none where it can.
+    /// Returns the reason why this replica cannot accept an append from the leader of `epoch`, or `None` if it can.
     fn refusal(
         &mut self,
         id: PartitionId,
@@ -100,7 +100,8 @@ impl Replicas {
             return Some(Answer::Damaged);
         }
         if !shape.holds(append.previous) {
-            // Its log start may lie within a batch, and nothing could follow there: it has all of that batch, and more.
+            // The log start may be inside a batch, where nothing could be appended. This replica has that whole batch and more, so report
+            // its end.
             let asked = if append.previous < shape.start { shape.end_position() } else { append.previous };
             return Some(Answer::Lacks(shape.at_most(asked)));
         }
@@ -108,7 +109,8 @@ impl Replicas {
         (!hears).then_some(Answer::Damaged)
     }
 
-    /// The leader's log no longer has what this copy needs next: it begins anew where that log starts, unless it has that position.
+    /// Handles a restart message, sent when the leader's log no longer has what this replica needs next. The replica restarts at the start
+    /// of that log, unless it already has that position.
     pub(super) fn handle_restart<M>(
         &mut self,
         now: Mono,
@@ -129,22 +131,23 @@ impl Replicas {
         self.follow(now, peer, id, epoch, store);
         let Some(partition) = store.partition(id) else { return };
         if partition.is_unproven() && !restart.replaces {
-            // Its log may have lost a newer vote, and it would give another one. It says that it is damaged, and begins anew where the
-            // others are enough without it.
+            // Its log may have lost a newer vote, so it could vote twice. It reports its damage, and restarts once the others form a
+            // majority without it.
             return;
         }
         let position = Position { epoch: replication.log_start_epoch, offset: state.settled_end };
         let (shape, vote) = (partition.shape(), partition.vote());
-        // It waits for its disk there already, for longer than its leader does for an answer: begun again, it would never come to one.
+        // It has already restarted there, and its disk is slower than the leader's retry. Restarting again would keep it from ever
+        // responding.
         let has_begun = vote == no_vote(epoch)
             && !partition.is_damaged()
             && [shape.start, shape.end_position()] == [position; 2];
         if restart.replaces && restart.round <= self.newest_round(id) {
-            // It has come late: something else was sent since.
+            // The message is stale: something else was sent after it.
             return;
         }
         if restart.replaces || shape.needs(position) {
-            // Not to be taken back by a crash: an older leader's log may part from this one before its start.
+            // Persist the epoch, so that a crash cannot undo it. An older leader's log may diverge from this one before its start.
             replication.vote = if vote.epoch < epoch { Vote { epoch, candidate: None } } else { vote };
             if restart.replaces || gives_none(vote) {
                 replication.vote = no_vote(epoch);
@@ -166,7 +169,7 @@ impl Replicas {
         self.acknowledge(id, true, store);
     }
 
-    /// The newest round that this copy has heard of from the leader that it follows.
+    /// Returns the newest round received from the current leader.
     fn newest_round(&self, id: PartitionId) -> u32 {
         match self.copies.get(&id).map(|copy| &copy.role) {
             Some(Role::Follower(following)) => following.round,
@@ -174,8 +177,8 @@ impl Replicas {
         }
     }
 
-    /// Tells the leader how far its log is durable here, if that is more than it knows. After an append, also if not, unless the
-    /// rest of it is on its way.
+    /// Reports the durable position to the leader if it has advanced. After an append it is reported regardless, unless part of the append
+    /// is still being written.
     pub(super) fn acknowledge(&mut self, id: PartitionId, is_asked: bool, store: &Store) {
         let Some(partition) = store.partition(id) else { return };
         let Some(copy) = self.copies.get_mut(&id) else { return };
@@ -190,8 +193,8 @@ impl Replicas {
         }
     }
 
-    /// Whether this copy would have to cut what it knows to be committed to follow the leader that says this: the others have gone on
-    /// without it, from what another copy had.
+    /// Returns whether following this message would truncate records that this replica knows to be committed. That means the others have
+    /// continued without it, from another replica's log.
     pub fn would_cut_committed(&self, message: &Message, store: &Store) -> bool {
         let Body::Append(append) = &message.body else { return false };
         let id = message.partition;
@@ -200,7 +203,7 @@ impl Replicas {
         message.epoch >= copy.epoch && parts_at.is_some_and(|at| at.offset < partition.high_watermark())
     }
 
-    /// Whether this copy would lose records, committed or not, if it did what the leader says.
+    /// Returns whether applying this message would drop any records, committed or not.
     pub fn would_lose_records(&self, message: &Message, store: &Store) -> bool {
         let id = message.partition;
         let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { return false };
@@ -214,7 +217,7 @@ impl Replicas {
         loses && message.epoch >= copy.epoch
     }
 
-    /// Follows the leader of `epoch` from now on.
+    /// Makes this replica a follower of the leader of `epoch`.
     fn follow(&mut self, now: Mono, peer: Peer, id: PartitionId, epoch: LeaderEpoch, store: &mut Store) {
         self.observe(now, id, epoch, store);
         let Some(copy) = self.copies.get_mut(&id) else { return };
@@ -229,7 +232,7 @@ impl Replicas {
             copy.role = Role::Follower(Following { leader: Some(peer), ..Following::default() });
             self.disarm(id);
             self.note_change(id, Some(peer.node));
-            // It has to find out what is here.
+            // The new leader has to find out what this replica has.
             self.note_room(id, None);
         }
         self.disarm(id);
@@ -237,28 +240,27 @@ impl Replicas {
     }
 }
 
-/// Takes over what the leader says to be committed, and what may go, as far as both logs are equal: up to `proven`.
+/// Applies the leader's high watermark and log start, up to `proven`, where both logs are known to match.
 pub(super) fn note_marks(id: PartitionId, append: &Append, proven: Position, store: &mut Store) {
     store.commit(id, append.high_watermark.min(proven.offset));
     if let Some(partition) = store.partition(id)
         && append.log_start > partition.log_start_logged()
         && append.log_start <= partition.high_watermark()
     {
-        // A crash may take it back to an older leader, whose log parts from this one before that: then it lacks all that is sent
-        // from there, and takes nothing.
-        // Refused only when the log is being closed: the leader says it again.
+        // A crash may return it to an older leader whose log diverges from this one before that offset. It then lacks everything sent from
+        // there and accepts nothing. The call fails only while the log is closing, and the leader will repeat the log start.
         let _ = store.move_log_start(id, append.log_start, None);
     }
 }
 
-/// Whether the leader's log never had the position at which this copy's starts: a newer epoch begins there before that. A majority has
-/// lost what was committed and not flushed, and nothing that the leader has would ever follow here.
+/// Returns whether the leader's log never contained this replica's start position, because a newer epoch begins before it. A majority then
+/// lost committed but unflushed data, and nothing from the leader could ever be appended here.
 fn never_had(start: Position, append: &Append) -> bool {
     let next = append.entries.first();
     append.previous < start && matches!(next, Some(Entry::EpochStart { epoch, .. }) if *epoch > start.epoch)
 }
 
-/// Where a log parts from its leader's, if it has the position before these entries and not all of them.
+/// Returns where a log diverges from the leader's, if it has the position before these entries but not all of them.
 fn parting(shape: LogShape<'_>, append: &Append) -> Option<Position> {
     let mut at = append.previous;
     if !shape.holds(at) {
@@ -277,8 +279,8 @@ fn parting(shape: LogShape<'_>, append: &Append) -> Option<Position> {
     None
 }
 
-/// Takes entries behind a position that the log has; what conflicts with them is cut. Gives up to where the logs are equal, and the
-/// bytes of the next batch where there is no room for it.
+/// Appends the entries after a position that the log has, truncating any conflicting ones. Returns the position up to which the logs match,
+/// and the size of the next batch if there is no capacity for it.
 fn take<M>(
     id: PartitionId,
     append: &Append,
@@ -290,7 +292,8 @@ fn take<M>(
     let has_to_delete = store.partition(id).is_some_and(is_behind);
     for entry in &append.entries {
         if has_to_delete {
-            // A leader may have appended this behind a deletion. Whoever has it can lead next, and must not bring the records back.
+            // The leader may have appended this entry after a deletion. A replica that has it can lead next, and must not bring the records
+            // back.
             let log_start = append.log_start.min(at.offset);
             note_marks(id, &Append { log_start, entries: Vec::new(), ..*append }, at, store);
         }
@@ -302,7 +305,7 @@ fn take<M>(
     (at, None)
 }
 
-/// The bytes of an entry that was not taken because there is no room for it.
+/// Returns the size of an entry if it was not appended for lack of capacity.
 fn lacking(id: PartitionId, entry: &Entry, store: &Store) -> Option<usize> {
     match entry {
         Entry::Batch(batch) if !store.has_room_for_copy(id, batch.len()) => Some(batch.len()),
@@ -310,7 +313,7 @@ fn lacking(id: PartitionId, entry: &Entry, store: &Store) -> Option<usize> {
     }
 }
 
-/// Takes the entry that follows `at`, and gives where that ends; none where it does not follow, or there is no room.
+/// Appends the entry that follows `at` and returns its end. Returns `None` if it does not follow or there is no capacity.
 fn take_next<M>(
     id: PartitionId,
     at: Position,
@@ -343,8 +346,8 @@ fn take_next<M>(
             if shape.holds(next) {
                 return Some(next);
             }
-            // A log that ends within the batch, and in its epoch, is the leader's up to there. Cut and appended anew, what this copy has
-            // acknowledged would be gone in between.
+            // A log that ends inside this batch, in its epoch, matches the leader's up to there. Truncating and appending again would
+            // temporarily lose acknowledged data.
             if end.epoch == at.epoch
                 && let Some(rest) = rest_of(&header, end.offset)
             {

@@ -1,11 +1,11 @@
-//! A disk without room: whoever leads and can store no more records lets a copy lead that can, and leads again when `balance` gives the
-//! partition back.
+//! Handles full disks. A leader that can store no more records hands over to a replica that can, and leads again when `balance` returns the
+//! partition.
 //!
-//! Only where copies that have room are a majority: with fewer, the next leader would take records that are never committed. A disk that
-//! was full counts as full for a few seconds, so that leadership does not go round where all disks are nearly full; and for longer before
-//! a partition is given back.
+//! This happens only if the replicas with free space form a majority. Otherwise the next leader would accept records that are never
+//! committed. A disk that was full counts as full for a few more seconds, so that leadership does not circulate when all disks are nearly
+//! full, and for longer before a partition is returned.
 //!
-//! Where the full disks are those of followers, and leave no majority with the nodes that are there, nobody waits for one for long.
+//! If followers' full disks leave no majority among the reachable nodes, requests fail quickly instead of waiting.
 
 use core::cmp::Reverse;
 use core::time::Duration;
@@ -22,31 +22,31 @@ use super::Replicas;
 use super::balance::LACKS_AT_MOST;
 use super::copy::Role;
 
-/// So long a disk counts as full after its node has said so last, where somebody can lead who has room.
+/// How long a disk counts as full after its node's last report, while a replica with free space can lead.
 const FULL_FOR: Duration = Duration::from_secs(60);
-/// The same where the leader has none: nothing is taken meanwhile.
+/// The shorter period used when the leader's own disk is full, because nothing is accepted in the meantime.
 const BARELY_FULL_FOR: Duration = Duration::from_secs(5);
-/// What a node says all the time it has said within this.
+/// The maximum age of a report that a node repeats continuously.
 pub(super) const SAID_WITHIN: Duration = Duration::from_secs(1);
-/// A copy on a full disk that lacks something for so long finds no room for it.
+/// A replica on a full disk that lags for this long is assumed to have no space for the records.
 const FINDS_ROOM_WITHIN: Duration = Duration::from_secs(1);
 
 impl Replicas {
-    /// A peer says that its disk has no room for records. It says so all the time while that is so.
+    /// Handles a peer's report that its disk has no space for records. The peer repeats it while the disk is full.
     pub fn handle_disk_full(&mut self, now: Mono, peer: Peer) {
         if let Some(heard) = self.heard.get_mut(&peer) {
             heard.disk_full_at = Some(now);
         }
     }
 
-    /// Other nodes that say so now.
+    /// Returns the other nodes that currently report a full disk.
     pub fn full_disks(&self) -> BTreeSet<NodeId> {
         let says = |at: Mono| self.looked_at < at + SAID_WITHIN;
         let full = self.heard.iter().filter(|(_, heard)| heard.disk_full_at.is_some_and(says));
         full.map(|(peer, _)| peer.node).collect()
     }
 
-    /// Whether the disk of another node is full, or was lately.
+    /// Returns whether another node's disk is full, or was recently.
     pub(super) fn has_full_disk(&self, now: Mono, node: NodeId) -> bool {
         self.said_full_within(FULL_FOR, now, node)
     }
@@ -56,18 +56,18 @@ impl Replicas {
         shards.filter_map(|(_, heard)| heard.disk_full_at).any(|at| now < at + time)
     }
 
-    /// Whether full disks of other nodes leave no majority for what is appended to a partition that is led here.
+    /// Returns whether other nodes' full disks leave no majority for appends to a partition led here.
     pub fn is_stuck(&self, id: PartitionId) -> bool {
         self.stuck.contains(&id)
     }
 
-    /// Whether that is so of any.
+    /// Returns whether any partition is stuck because of full disks.
     pub fn has_stuck(&self) -> bool {
         !self.stuck.is_empty()
     }
 
-    /// Where full disks leave no majority, whoever waits for one is told that its time is over. The metadata has room of its own, and
-    /// nothing can be decided before it is known what became of the last change.
+    /// Times out the requests that wait for a majority that full disks make impossible. The metadata is exempt: it has reserved space, and
+    /// nothing can be decided until the outcome of its last change is known.
     pub(super) fn look_for_stuck(&mut self, now: Mono, store: &mut Store) {
         self.stuck.clear();
         let full = self.full_disks();
@@ -80,7 +80,7 @@ impl Replicas {
                 continue;
             };
             let end = partition.end();
-            // Who has just been elected does not know yet who has what.
+            // A newly elected leader does not know its followers' progress yet.
             if partition.high_watermark() == end || now < leading.since + FINDS_ROOM_WITHIN {
                 continue;
             }
@@ -99,7 +99,7 @@ impl Replicas {
         self.stuck = stuck;
     }
 
-    /// Gives up what is led here while the disk has no room for records.
+    /// Hands over the partitions led here while the local disk has no space for records.
     pub(super) fn look_for_room(&mut self, now: Mono, store: &mut Store) {
         if !store.lacks_disk_room() || self.is_leaving {
             return;
@@ -108,7 +108,7 @@ impl Replicas {
         let with_room: BTreeSet<NodeId> =
             heard.into_iter().filter(|node| !self.said_full_within(BARELY_FULL_FOR, now, *node)).collect();
         if with_room.len() < 2 {
-            // One copy is no majority without this one.
+            // A single other replica cannot form a majority without this one.
             return;
         }
         let is_held_up = store.is_log_held_up();
@@ -123,7 +123,7 @@ impl Replicas {
             let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { continue };
             let Role::Leader(leading) = &copy.role else { continue };
             if is_held_up {
-                // Followers are not sent what has no room in the log here, so none will ever have everything.
+                // Followers are not sent what does not fit in the local log, so none will ever catch up completely.
                 others.make_contiguous().sort_by_key(|other| Reverse(leading.matched(*other)));
                 self.resign(now, id, others, store);
                 continue;

@@ -1,5 +1,5 @@
-//! Which copies are in sync: they have all that their leader had a while ago. They count for `min.insync.replicas`, and can take
-//! its place.
+//! Tracks the in-sync replicas, which have everything that their leader had a short time ago. They count towards `min.insync.replicas` and
+//! can take over as leader.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -14,16 +14,16 @@ use super::Replicas;
 use super::copy::{Copy, Role};
 use super::refill::KNOWS_AFTER;
 
-/// So long may a copy lack something and count as in sync.
+/// How long a replica may lag and still count as in sync.
 pub(super) const LAGS_AT_MOST: Duration = Duration::from_secs(5);
-/// Copies that are there have answered a new leader within this time.
+/// The time within which reachable replicas respond to a new leader.
 const ANSWER_WITHIN: Duration = Duration::from_millis(300);
 
-/// When a follower had all that its leader had.
+/// Tracks when a follower last had everything that its leader had.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pace {
     caught_up: Mono,
-    /// Where the leader's log ended at some time since; a follower that has as much had everything then.
+    /// The leader's log end at a later time. A follower that reaches it was caught up as of that time.
     mark: (Offset, Mono),
 }
 
@@ -32,17 +32,17 @@ impl Pace {
         Self { caught_up: now, mark: (Offset(-1), now) }
     }
 
-    /// Of one that has nothing yet.
+    /// Returns the state of a follower that has nothing yet.
     pub(super) const fn behind() -> Self {
         Self { caught_up: Mono(0), mark: (Offset(-1), Mono(0)) }
     }
 
-    /// It has everything, and more is about to be sent.
+    /// Records that the follower is caught up, just before more is sent.
     pub(super) const fn handle_caught_up(&mut self, now: Mono) {
         self.caught_up = now;
     }
 
-    /// It has everything below `matched` by now, of what ends at `end`.
+    /// Records that the follower has everything below `matched`, while the leader's log ends at `end`.
     pub(super) fn handle_matched(&mut self, now: Mono, matched: Offset, end: Offset) {
         let (offset, at) = self.mark;
         if matched >= end {
@@ -55,7 +55,7 @@ impl Pace {
         }
     }
 
-    /// Whether it lacks something, and has for longer than that.
+    /// Returns whether the follower is behind and has been for longer than `at_most`.
     pub(super) fn lags(&self, now: Mono, matched: Offset, end: Offset, at_most: Duration) -> bool {
         matched < end && now.since(self.caught_up) > at_most
     }
@@ -67,9 +67,9 @@ impl Default for Pace {
     }
 }
 
-/// Copies that were in sync when their leader stood again, to change the voters or after a pause. They still are until they answer to its
-/// new epoch, which takes a moment. That only decides whether new records are taken: whoever waits for copies of them is answered by what
-/// those say in the new epoch.
+/// The replicas that were in sync when their leader stood again, to change the voters or after a pause. They stay in sync for the moment it
+/// takes them to respond to the new epoch. This only decides whether new records are accepted. Acknowledgements still depend on their
+/// responses in the new epoch.
 #[derive(Debug, Default)]
 pub(super) struct InSyncBefore {
     copies: BTreeSet<ReplicaId>,
@@ -77,7 +77,7 @@ pub(super) struct InSyncBefore {
 }
 
 impl Copy {
-    /// If it leads, it is about to stand for a new epoch, and its log ends at `end`.
+    /// Saves the in-sync set of a leader that is about to stand for a new epoch. Its log ends at `end`.
     pub(super) fn note_in_sync(&mut self, now: Mono, end: Offset) {
         if let Role::Leader(leading) = &self.role {
             let others = leading.followers.iter().map(|follower| follower.id);
@@ -86,13 +86,13 @@ impl Copy {
         }
     }
 
-    /// This shard stood still since `before`: who was in sync then still is.
+    /// Preserves the in-sync set across a pause of this shard that began at `before`.
     pub(super) fn keep_in_sync(&mut self, before: Mono, now: Mono, end: Offset) {
         self.note_in_sync(before, end);
         self.in_sync_before.until = self.in_sync_before.until + now.since(before);
     }
 
-    /// Whether another copy keeps up with this one, which leads, or is about to do so again.
+    /// Returns whether another replica is in sync with this one, which leads or is about to lead again.
     fn has_in_sync(&self, now: Mono, other: ReplicaId, end: Offset) -> bool {
         match &self.role {
             Role::Leader(leading) if leading.matched(other).is_some() => {
@@ -104,7 +104,7 @@ impl Copy {
 }
 
 impl Replicas {
-    /// How many copies of a partition that is led here keep up, this one included.
+    /// Returns the number of in-sync replicas of a partition led here, including this one.
     pub fn in_sync(&self, now: Mono, id: PartitionId, store: &Store) -> usize {
         let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { return 1 };
         let voters = partition.voters().unwrap_or(&copy.initial);
@@ -112,24 +112,24 @@ impl Replicas {
         1 + others.filter(|voter| copy.has_in_sync(now, **voter, partition.end())).count()
     }
 
-    /// Whoever waits for records of a partition is told only when so many copies have them, where that is more than a majority.
+    /// Sets how many replicas must have a partition's records before they are acknowledged, if that is more than a majority.
     pub fn set_in_sync_min(&mut self, id: PartitionId, copies: u32, store: &mut Store) {
         if let Some(copy) = self.copies.get_mut(&id)
             && core::mem::replace(&mut copy.in_sync_min, copies as usize) != copies as usize
         {
-            // There may be enough by now.
+            // There may be enough replicas now.
             self.commit(id, store);
         }
     }
 
-    /// Where fewer copies keep up than whoever waits wants, they are told that there will be no more for now.
+    /// Fails the waiting requests of partitions that have fewer in-sync replicas than required.
     pub(super) fn look_for_copies(&mut self, now: Mono, store: &mut Store) {
         for id in core::mem::take(&mut self.unanswered) {
             if !store.has_unanswered(id) {
                 continue;
             }
             let needed = self.copies.get(&id).map_or(0, |copy| copy.in_sync_min);
-            // Who has just been elected again, or stands for that, does not know who has what.
+            // A replica that was just re-elected, or is standing again, does not know its followers' progress.
             let role = self.copies.get(&id).map(|copy| &copy.role);
             let knows = matches!(role, Some(Role::Leader(leading)) if now >= leading.since + ANSWER_WITHIN);
             if knows && self.in_sync(now, id, store) < needed {

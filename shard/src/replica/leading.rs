@@ -1,4 +1,4 @@
-//! What a leader does with the answers of its followers, and what is committed.
+//! The leader side of replication: handles follower responses and advances the commit offset.
 
 use core::cmp::Reverse;
 use core::time::Duration;
@@ -21,24 +21,25 @@ use super::loss::begins_era_unsafely;
 use super::message::{Answer, Message};
 use super::position::Position;
 
-/// A leader's view of the other copies.
+/// A leader's view of the other replicas.
 #[derive(Debug)]
 pub(super) struct Leading {
-    /// Its own epoch has begun on a majority, so all that was committed before is known.
+    /// Whether a majority has the start of this epoch, so that everything committed before it is known.
     pub(super) is_confirmed: bool,
-    /// Since when it leads, or has tried to give that away.
+    /// When it became leader, or last tried to transfer leadership.
     pub(super) since: Mono,
     pub(super) followers: Vec<Follower>,
-    /// Behind all rounds of those that are fed no more. A copy answers with the newest that its node was told, whoever that was meant for.
+    /// A round above all those of removed followers. A replica responds with the newest round that its node received, whichever replica
+    /// that was meant for.
     first_round: u32,
-    /// Copies that have said that they are damaged, and which other voters have not answered since.
+    /// The replicas that reported damage, each with the other voters that have not responded since.
     pub(super) unheard: BTreeMap<ReplicaId, BTreeSet<ReplicaId>>,
-    /// How often it has asked whether it still leads.
+    /// The number of leadership confirmations that it has started.
     pub(super) roll_calls: u64,
 }
 
 impl Leading {
-    /// Over `others`, whose logs probably go as far as `before`.
+    /// Creates the leader state for the followers `others`, whose logs are assumed to reach `before`.
     pub(super) fn new(others: impl Iterator<Item = ReplicaId>, before: Position, now: Mono) -> Self {
         let followers = others.map(|id| Follower::new(id, before, now)).collect();
         Self {
@@ -51,20 +52,20 @@ impl Leading {
         }
     }
 
-    /// What was sent to copies on `node` may be lost. False when there are none.
+    /// Resets the followers on `node`, because messages to them may be lost. Returns `false` if there are none.
     pub(super) fn begin_anew(&mut self, node: NodeId) -> bool {
-        // Another process may be there, whose log has lost more.
+        // The node may have restarted, and its log may have lost more.
         self.unheard.retain(|damaged, _| damaged.node != node);
         let followers = self.followers.iter_mut().filter(|follower| follower.id.node == node);
         followers.map(Follower::begin_anew).count() > 0
     }
 
-    /// Copies on `node` may not have what they were sent, or not have heard of this leader.
+    /// Probes the followers on `node`, which may lack what they were sent or not know this leader.
     pub(super) fn ask_anew(&mut self, node: NodeId) {
         self.followers.iter_mut().filter(|follower| follower.id.node == node).for_each(Follower::ask_anew);
     }
 
-    /// Feeds these copies and no others.
+    /// Sets the followers to exactly these replicas.
     pub(super) fn feed_only(&mut self, wanted: &BTreeSet<ReplicaId>, from: Position, now: Mono) {
         for gone in self.followers.extract_if(.., |follower| !wanted.contains(&follower.id)) {
             self.first_round = self.first_round.max(gone.round.saturating_add(1));
@@ -76,7 +77,7 @@ impl Leading {
         self.followers.extend(new);
     }
 
-    /// Whether a copy has all of this leader's log, which ends at `end`, but for what came in a while.
+    /// Returns whether a replica lags behind this leader's log, which ends at `end`, by no more than `at_most`.
     pub(super) fn keeps_up(&self, id: ReplicaId, now: Mono, end: Offset, at_most: Duration) -> bool {
         let follower = self.followers.iter().find(|follower| follower.id == id);
         follower.is_some_and(|follower| {
@@ -84,13 +85,14 @@ impl Leading {
         })
     }
 
-    /// Whether a copy has said, since its node was connected, that it lacks nothing but what is under way.
+    /// Returns whether a replica has reported, since its node connected, that it lacks nothing but what is in flight.
     pub(super) fn is_whole(&self, id: ReplicaId, now: Mono, end: Offset) -> bool {
         let follower = self.followers.iter().find(|follower| follower.id == id);
         follower.and_then(|follower| follower.said.as_ref()).is_some_and(|said| said.is_whole(now, end))
     }
 
-    /// This leader's log ends at `end`. Who has all of it has nothing to answer, and is in sync when the next records come.
+    /// Updates the followers' lag for the log end `end`. A caught-up follower has nothing to respond to, and must be in sync when the next
+    /// records arrive.
     pub(super) fn note_paces(&mut self, now: Mono, end: Offset) {
         for follower in &mut self.followers {
             if let Some(matched) = follower.matched {
@@ -102,29 +104,29 @@ impl Leading {
         }
     }
 
-    /// A copy is damaged, and begins anew.
+    /// Starts refilling a damaged replica.
     pub(super) fn replace(&mut self, id: ReplicaId) {
         self.followers.iter_mut().filter(|follower| follower.id == id).for_each(Follower::replace);
     }
 
-    /// It is not to begin anew after all.
+    /// Cancels the refill of a replica.
     pub(super) fn keep(&mut self, id: ReplicaId) {
         self.followers.iter_mut().filter(|follower| follower.id == id).for_each(Follower::keep);
     }
 
-    /// Up to which offset a copy has this leader's log durably.
+    /// Returns the offset up to which a replica durably has this leader's log.
     pub(super) fn matched(&self, id: ReplicaId) -> Option<Offset> {
         self.followers.iter().find(|follower| follower.id == id)?.matched
     }
 
-    /// Up to which offset a copy has said that it has records, whether they count already or not.
+    /// Returns the offset up to which a replica has reported having records, whether or not they count for commits yet.
     pub(super) fn reached(&self, id: ReplicaId) -> Option<Offset> {
         self.followers.iter().find(|follower| follower.id == id)?.reached
     }
 }
 
 impl Replicas {
-    /// A follower answers an append.
+    /// Handles a follower's response to an append.
     pub(super) fn handle_answer(
         &mut self,
         now: Mono,
@@ -164,7 +166,7 @@ impl Replicas {
                     let next = shape.at_most(position);
                     let has_no_room = position >= shape.start && follower.has_no_room(next);
                     if has_no_room && !follower.may_have_room(next) {
-                        // It is asked after a while, and told the rest again.
+                        // Probe it after a delay, and resend the high watermark.
                         follower.lacks_room = true;
                         follower.told_high_watermark = Offset(-1);
                         self.open.insert(id);
@@ -181,7 +183,7 @@ impl Replicas {
         self.due.insert(id);
     }
 
-    /// The largest offset that a majority has durably, together with the start of this leader's epoch, is committed.
+    /// Commits the highest offset that a majority has durably, together with the start of this leader's epoch.
     pub(super) fn commit(&mut self, id: PartitionId, store: &mut Store) {
         let Some(partition) = store.partition(id) else { return };
         let Some(copy) = self.copies.get_mut(&id) else { return };
@@ -214,7 +216,7 @@ impl Replicas {
         if committed > before {
             self.open.insert(id);
             if id == PartitionId::METADATA {
-                // Other nodes serve by it.
+                // Other nodes serve from the committed metadata, so notify them immediately.
                 self.due.insert(id);
             }
         }
@@ -246,7 +248,8 @@ impl Replicas {
             let node = follower.id.node;
             let is_heard = self.heard.keys().any(|peer| peer.node == node);
             let is_congested = self.congested.contains(&node);
-            // A copy that this epoch leaves out must not be the only one to know: it could not stand, and would vote for no shorter log.
+            // A replica that this epoch removes must not be the only one to know that. It could not stand, and would not vote for a shorter
+            // log.
             let is_early = !leading.is_confirmed && !voters.0.contains(&follower.id);
             let is_there = is_heard && !is_congested && !is_early;
             let is_sent = is_there && !follower.replaces;
@@ -280,7 +283,7 @@ impl Replicas {
                 },
                 Some(Lag::Reading) | None => {}
             }
-            // Who is sent nothing for now goes on when there is room, although nothing else happens.
+            // Keep the partition open for a follower that is blocked, so that it resumes even if nothing else happens.
             is_open |= is_heard
                 && (is_congested || is_early || is_throttled || follower.is_open(partition.high_watermark()));
         }
@@ -290,17 +293,17 @@ impl Replicas {
             self.open.remove(&id);
         }
         if begins_anew {
-            // Before it is sent anything: what it gets first may be deleted further on.
+            // Do this before the follower is sent anything, because its first records may have tombstones further on.
             store.note_held_by_all(id, Offset::ZERO);
         }
         lagging.sort_unstable_by_key(|&(follower, _, from)| (arriving.contains(&follower), Reverse(from)));
-        // Each keeps the partition open until what is read has been sent.
+        // Each read keeps the partition open until its data has been sent.
         for (follower, round, from) in lagging {
             self.read_for(now, SegmentRead { id, follower, round, from }, store, effects);
         }
     }
 
-    /// Followers that owe an answer for too long are asked anew; those that are idle are told what is committed.
+    /// Probes the followers whose responses are overdue, and sends the high watermark to idle ones.
     pub(super) fn look_for_answers(&mut self, now: Mono, store: &Store) {
         for id in core::mem::take(&mut self.open) {
             let Some(partition) = store.partition(id) else { continue };

@@ -1,10 +1,10 @@
-//! Records that somebody deletes stay deleted, whoever leads next.
+//! Ensures that deleted records stay deleted, whichever replica leads next.
 //!
-//! A log start is no entry of a partition's log, so it decides no election: a copy that has not heard of it may lead next, although a
-//! majority has. But all that a leader sends names its log start, and a copy takes that before any entry that its leader appended behind it
-//! (`take`). So who deletes records is told so when such an entry is committed: whoever leads next has it, and with it the log start. Where
-//! no record comes, the leader stands again, which puts the start of another epoch there. What was deleted before a leader was elected
-//! needs no more than the start of its epoch: programs repeat deletions, as Kafka Streams does every 30 s.
+//! A log start is not an entry of a partition's log, so it does not affect elections: a replica that has not received it may lead next,
+//! even if a majority has. But every append names the leader's log start, and a replica applies that before any entry appended after it
+//! (`take`). So a deletion is acknowledged once such an entry is committed, because the next leader then has the entry and with it the log
+//! start. If no record arrives, the leader stands again, which appends the start of a new epoch. A deletion from before a leader's election
+//! needs only the start of its epoch. That matters because programs repeat deletions, as Kafka Streams does every 30 s.
 
 use core::time::Duration;
 
@@ -18,11 +18,11 @@ use super::Replicas;
 use super::copy::Role;
 use super::position::Position;
 
-/// So long whoever deletes records waits for a majority.
+/// How long a deletion request waits for a majority.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
 
 impl Replicas {
-    /// Sees to it that something is committed behind deletions that somebody waits for.
+    /// Ensures that an entry is committed after each deletion that a request is waiting for.
     pub(super) fn look_for_deletions(&mut self, now: Mono, store: &mut Store) {
         while let Some(id) = store.poll_deleting() {
             self.deleting.entry(id).or_insert((Position::default(), now));
@@ -35,14 +35,14 @@ impl Replicas {
                 continue;
             }
             self.deleting.insert(id, (end, since));
-            // At first there may be a record by the next look.
+            // Wait one check first, because a record may arrive by then.
             if end == seen && self.needs_epoch_behind(now, id, end, store) {
                 self.stand(now, id, None, store);
             }
         }
     }
 
-    /// Whether a log that is led here still ends there, and a majority has all of it and would vote for this copy again.
+    /// Returns whether a log led here still ends at `end`, and a majority has all of it and would vote for this replica again.
     fn needs_epoch_behind(&self, now: Mono, id: PartitionId, end: Position, store: &Store) -> bool {
         let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { return false };
         let Role::Leader(leading) = &copy.role else { return false };
@@ -57,7 +57,7 @@ impl Replicas {
             && leading.is_confirmed
             && self.may_lead()
             && self.elections.has_room_for(id)
-            // Somebody else is about to lead, and who waits asks that one.
+            // During a transfer another replica is about to lead, and the client will retry there.
             && !self.transfers.contains_key(&id)
             && !self.unsound.contains(&id)
             && voters.iter().filter(would_vote).count() * 2 > voters.len()

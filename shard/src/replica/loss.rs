@@ -1,8 +1,8 @@
-//! Copies that are lost for good: where people accept what that costs, the others go on without their votes. Of one that is damaged, or was
-//! still being filled, what it has goes on: there is no other to fill it.
+//! Handles permanently lost replicas. If an operator accepts the consequences, the others continue without their votes. A sole survivor
+//! that is damaged or was still being filled continues with what it has, because no other replica can fill it.
 //!
-//! Where several copies are left and are no majority, all of them elect together, those that did not vote before too. So none of two that
-//! people let go on leads beside the other, and the one that is elected lacks nothing that another has.
+//! If several replicas survive but are not a majority, they elect unanimously, including those that were not voters. So two survivors that
+//! were both allowed to continue cannot lead at the same time, and the elected one has everything that any other has.
 
 use std::collections::BTreeSet;
 
@@ -20,24 +20,25 @@ use super::copy::Role;
 use super::position::Position;
 use super::refill::gives_none;
 
-/// Who goes on without most voters does so in the first epoch of the next such span. Lost copies may have begun epochs among themselves: if
-/// one of them is found again after all, its records are not to be taken for those that others wrote since.
+/// The number of epochs in a recovery generation. A replica that continues without most voters uses the first epoch of the next one. Lost
+/// replicas may have begun epochs among themselves, and if one reappears, its records must not be mistaken for those written since.
 const EPOCHS_OF_ERA: i32 = 1_000_000;
-/// A log that has come so near to the end of its era has used it up by elections, and goes on in the next.
+/// A log within this many epochs of the end of its recovery generation has used it up through elections, and continues in the next.
 const LAST_OF_ERA: i32 = 1_000;
 
 const fn era(epoch: LeaderEpoch) -> i32 {
     epoch.get() / EPOCHS_OF_ERA
 }
 
-/// Whether the newest epoch of a log begins an era, and may yet be taken back by a crash. Copies that heard of it meanwhile would be ahead of
-/// the one that has everything.
+/// Returns whether the log's newest epoch starts a recovery generation and is not durable yet. After a crash, replicas that had heard of it
+/// would be ahead of the one that has all the data.
 pub(super) fn begins_era_unsafely(partition: &Partition) -> bool {
     era(partition.durable().epoch) < era(partition.leader_epoch())
 }
 
 impl Replicas {
-    /// These copies are voters no longer. What only they had is gone: to be called only when none of them can answer ever again.
+    /// Removes the `lost` replicas from the voters. Data that only they had is gone. Call this only when none of them can ever respond
+    /// again.
     pub fn forgo(&mut self, now: Mono, lost: BTreeSet<ReplicaId>, store: &mut Store) {
         for id in self.copies.keys().copied().collect::<Vec<PartitionId>>() {
             self.resign_without(now, id, |voter| lost.contains(voter), store);
@@ -50,7 +51,8 @@ impl Replicas {
         self.wake_orphans(now);
     }
 
-    /// A leader steps down that has no majority without lost voters. By itself it does not if their nodes are back before it has missed them.
+    /// Steps down if this leader has no majority without the lost voters. That would not happen automatically if their nodes return before
+    /// the leader notices their absence.
     pub fn resign_without(
         &mut self,
         now: Mono,
@@ -67,8 +69,8 @@ impl Replicas {
         }
     }
 
-    /// These are all copies that are left of a partition, and the others are lost for good. If too many of its voters are, and nobody leads
-    /// it, the copy here goes on once all of them vote for it. Says whether that begins now.
+    /// Declares `heirs` the only surviving replicas of a partition. If too many voters are lost and there is no leader, the local replica
+    /// continues once all survivors vote for it. Returns whether that process starts now.
     pub fn inherit(&mut self, now: Mono, id: PartitionId, heirs: Voters, store: &Store) -> bool {
         let Voters(named) = self.named_voters(id, store);
         let left = named.iter().filter(|voter| heirs.0.contains(voter)).count();
@@ -79,14 +81,14 @@ impl Replicas {
             return false;
         }
         (copy.heirs, copy.ahead) = (Some(heirs), Position::default());
-        // Votes that it has by now were given in an epoch that lost copies may have, too.
+        // Discard the votes so far, which were given in an epoch that lost replicas may also have used.
         copy.role = Role::Canvassing { willing: BTreeSet::new() };
         copy.canvassed = 0;
         self.arm_for_retry(now, id);
         true
     }
 
-    /// Another copy asks for votes, and so says where its log ends. An heir that has more than the one here does not vote for it.
+    /// Notes the log end in another replica's vote request. A survivor that has more than the local replica will not vote for it.
     pub(super) fn note_ahead(
         &mut self,
         id: PartitionId,
@@ -102,7 +104,7 @@ impl Replicas {
         }
     }
 
-    /// Takes a copy for whole that is not, if it is the only one left.
+    /// Accepts an incomplete replica as it is, if it is the only survivor.
     fn salvage(&mut self, id: PartitionId, store: &mut Store) {
         let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { return };
         let (me, epoch, vote) = (copy.me, copy.epoch, partition.vote());
@@ -112,7 +114,7 @@ impl Replicas {
         }
         let is_damaged = partition.is_unproven();
         let was_being_filled = gives_none(vote) || !self.named_voters(id, store).0.contains(&me);
-        // Both are refused only when the log is being closed. Nobody has been elected then, and the next start is where this one was.
+        // Both fail only while the log is closing. No leader has been elected then, and the next run starts from the same state.
         if gives_none(vote) && store.vote(id, Vote { epoch, candidate: None }).is_err()
             || is_damaged && store.salvage(id).is_err()
         {
@@ -131,7 +133,7 @@ impl Replicas {
                 "without any records".to_owned()
             };
             warn!(
-                "the copy of {id} on this node {why}, and all others are lost: it goes on {left}; whatever else there was is lost, too"
+                "the replica of {id} on this node {why}, and all others are lost: it goes on {left}; whatever else there was is lost, too"
             );
         }
         if is_damaged && !partition.segments().strays().is_empty() {
@@ -142,13 +144,13 @@ impl Replicas {
         }
         if partition.is_damaged() {
             warn!(
-                "files of the copy of {id} on this node are missing, and all others are lost: what is left can be read, and it takes no \
+                "files of the replica of {id} on this node are missing, and all others are lost: what is left can be read, and it takes no \
                  records until a start finds them"
             );
         }
     }
 
-    /// The newest epoch that there may be before a copy stands.
+    /// Returns the epoch after which this replica stands.
     pub(super) fn epoch_before(&self, id: PartitionId, store: &Store) -> LeaderEpoch {
         let known = self.epoch(id).unwrap_or_default();
         if self.has_lost_voters(id, store) {
@@ -161,8 +163,8 @@ impl Replicas {
         self.named_voters(id, store) != self.voters(id, store)
     }
 
-    /// Whether a copy may stand behind the newest epoch that it knows. Not where it has only heard of an era: copies that were given up are a
-    /// majority of the voters that they know, and would outvote the one that went on.
+    /// Returns whether a replica may stand after the newest epoch that it knows. It may not if it has only heard of a recovery generation:
+    /// replicas declared lost form a majority of the voters that they know, and would outvote the one that continued.
     pub(super) fn may_stand_after(&self, id: PartitionId, store: &Store) -> bool {
         let (Some(known), Some(partition)) = (self.epoch(id), store.partition(id)) else { return false };
         let last = partition.shape().end_position().epoch;

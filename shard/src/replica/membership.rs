@@ -1,7 +1,8 @@
-//! Who has a copy, and who of them votes: one change at a time, and learners only once they have caught up.
+//! Membership changes: which nodes have a replica and which replicas vote. Voters change one at a time, and learners become voters only
+//! once they have caught up.
 //!
-//! Voters stand in the start of an epoch, so a leader that changes them stands again: the old voters elect it, the new ones commit. A copy
-//! that moves goes through: learn, vote, hand over, leave. Only one whose node has another copy by now leaves first.
+//! The voters are recorded in the start of an epoch, so a leader that changes them stands again: the old voters elect it, and the new ones
+//! commit. A move has four steps: learn, vote, hand over, leave. Only a replica whose node already has another one leaves first.
 
 use std::collections::BTreeSet;
 
@@ -19,27 +20,27 @@ use super::leading::Leading;
 use super::moves::Mandate;
 use super::refill::KNOWS_AFTER;
 
-/// So many records may a learner lack when it is made a voter, or what came in the last moment: what is committed then waits for it at
-/// most that long.
+/// The number of records that a learner may lack when it becomes a voter. Lacking only the most recent records also qualifies. Commits then
+/// wait for it at most that long.
 const LEARNER_LACKS_MAX: i64 = 1_000;
 
-/// What brings the voters of a partition nearer to those that are wanted.
+/// The next step from a partition's current voters towards the desired ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Next {
-    /// These vote, of which one has come or gone.
+    /// Change to these voters, which differ by one.
     Voters(Voters),
-    /// This copy leads, so that the one here can go.
+    /// Transfer leadership to this replica, so that the local one can be removed.
     Leader(ReplicaId),
 }
 
 impl Copy {
-    /// The other copies that its leader feeds, where these vote.
+    /// Returns the other replicas that the leader replicates to, given these voters.
     pub(super) fn others(&self, Voters(voters): &Voters) -> BTreeSet<ReplicaId> {
         let all = voters.iter().chain(&self.wanted.0).chain(self.mandate.learners());
         all.copied().filter(|other| *other != self.me).collect()
     }
 
-    /// Whether these are the voters that are wanted, in any order.
+    /// Returns whether these are the desired voters, in any order.
     pub(super) fn has_wanted(&self, Voters(voters): &Voters) -> bool {
         let Voters(wanted) = &self.wanted;
         wanted.is_empty() || voters.len() == wanted.len() && voters.iter().all(|voter| wanted.contains(voter))
@@ -47,12 +48,12 @@ impl Copy {
 }
 
 impl Replicas {
-    /// Who is to have a copy of a partition from now on. They are on the nodes that have always had it.
+    /// Sets the desired replicas of a partition that is on the nodes that have always had it.
     pub fn want(&mut self, now: Mono, id: PartitionId, wanted: Voters, store: &Store) {
         self.want_by(now, id, wanted, Mandate::SameNodes, store);
     }
 
-    /// Who is to vote on a partition from now on, and what its leader may do for that.
+    /// Sets the desired voters of a partition, and what its leader may do to reach them.
     pub fn want_by(&mut self, now: Mono, id: PartitionId, wanted: Voters, mandate: Mandate, store: &Store) {
         let voters = self.voters(id, store);
         let Some(copy) = self.copies.get_mut(&id) else { return };
@@ -68,17 +69,17 @@ impl Replicas {
         }
     }
 
-    /// What the copy of a partition on this shard is called.
+    /// Returns the id of this shard's replica of a partition.
     pub fn copy_here(&self, id: PartitionId) -> Option<ReplicaId> {
         self.copies.get(&id).map(|copy| copy.me)
     }
 
-    /// Whether this copy leads.
+    /// Returns whether the local replica is the leader.
     pub(super) fn is_leader(&self, id: PartitionId) -> bool {
         matches!(self.copies.get(&id).map(|copy| &copy.role), Some(Role::Leader(_)))
     }
 
-    /// Leaders whose voters are not those that are wanted change one of them.
+    /// Makes one membership change in each partition led here whose voters differ from the desired ones.
     pub(super) fn look_for_members(&mut self, now: Mono, store: &mut Store) {
         for id in core::mem::take(&mut self.changing) {
             let Some(copy) = self.copies.get(&id) else { continue };
@@ -100,7 +101,7 @@ impl Replicas {
         }
     }
 
-    /// What is to be changed next, if there is something and it can be now.
+    /// Returns the next membership change, if one is needed and possible now.
     pub(super) fn next(&self, id: PartitionId, store: &Store) -> Option<Next> {
         let (copy, partition) = (self.copies.get(&id)?, store.partition(id)?);
         let Role::Leader(leading) = &copy.role else { return None };
@@ -111,10 +112,10 @@ impl Replicas {
         let view = View { replicas: self, copy, leading, partition, voters: &voters.0 };
         let is_wanted_node = |voter: &ReplicaId| copy.wanted.0.iter().any(|wanted| wanted.node == voter.node);
         if copy.mandate == Mandate::SameNodes && !voters.0.iter().all(is_wanted_node) {
-            // It has moved, and this node has yet to hear of that.
+            // The partition has moved, and this node has not learned that yet.
             return None;
         }
-        // A vote names a node: it must never count for the next copy there.
+        // A vote names a node, so it must never count for a later replica on that node.
         if let Some(lost) = view.unwanted().find(|voter| *voter != copy.me && is_wanted_node(voter)) {
             return Some(view.without(lost));
         }
@@ -122,7 +123,7 @@ impl Replicas {
     }
 }
 
-/// The copies of a partition as its leader sees them.
+/// The replicas of a partition as its leader sees them.
 struct View<'a> {
     replicas: &'a Replicas,
     copy: &'a Copy,
@@ -144,7 +145,7 @@ impl View<'_> {
         Next::Voters(Voters(self.voters.iter().copied().filter(|voter| *voter != gone).collect()))
     }
 
-    /// Whether a copy is there, and lacks nothing but what is under way.
+    /// Returns whether a replica is reachable and lacks nothing but what is in flight.
     fn is_whole(&self, id: ReplicaId) -> bool {
         let (now, end) = (self.replicas.looked_at, self.partition.end());
         id == self.copy.me
@@ -153,13 +154,13 @@ impl View<'_> {
                 && !self.copy.knows_damaged(now, id)
     }
 
-    /// Whether it lacks so little that nobody would notice waiting for it.
+    /// Returns whether a replica's lag is so small that waiting for it is unnoticeable.
     fn keeps_up(&self, id: ReplicaId) -> bool {
         self.is_whole(id)
             && self.leading.keeps_up(id, self.replicas.looked_at, self.partition.end(), LACKS_AT_MOST)
     }
 
-    /// A learner that has caught up votes.
+    /// Promotes a learner that has caught up to a voter.
     fn add(&self) -> Option<Next> {
         let end = self.partition.end();
         let is_repair = |id: &ReplicaId| {
@@ -167,22 +168,22 @@ impl View<'_> {
         };
         let is_ready = |id: &ReplicaId| {
             if !is_repair(id) {
-                // Nothing is gained by hurrying.
+                // This is not a repair, so there is no hurry.
                 return self.keeps_up(*id);
             }
-            // Where producers write fast, more than that is always under way, also to a learner that keeps up.
+            // With fast producers, more than that is always in flight, even to a learner that keeps up.
             self.leading.matched(*id).is_some_and(|matched| matched >= Offset(end.get() - LEARNER_LACKS_MAX))
                 || self.leading.is_whole(*id, self.replicas.looked_at, end)
         };
         let ready: Vec<ReplicaId> = self.coming().filter(is_ready).collect();
-        // Two voters need each other: a lone one takes the first in when the second can follow at once.
+        // Two voters depend on each other, so a sole voter adds the first learner only when the second can follow immediately.
         let is_lacking = ready.iter().any(is_repair);
         let needed = if self.voters.len() == 1 && !is_lacking { self.coming().count().min(2) } else { 1 };
         let come = ready.first().filter(|_| ready.len() >= needed)?;
         Some(Next::Voters(Voters(self.voters.iter().chain([come]).copied().collect())))
     }
 
-    /// All that are wanted vote, and one of the others goes.
+    /// Removes one unwanted voter, once all desired replicas are voters.
     fn remove(&self) -> Option<Next> {
         let Voters(wanted) = &self.copy.wanted;
         if !wanted.contains(&self.copy.me) {
@@ -191,7 +192,7 @@ impl View<'_> {
         if let Some(gone) = self.unwanted().find(|voter| !self.replicas.is_heard(voter.node)) {
             return Some(self.without(gone));
         }
-        // One that has the records goes only when all that stay have them.
+        // A voter that has the records is removed only when all remaining ones have them.
         let gone = self.unwanted().next().filter(|_| wanted.iter().all(|stays| self.is_whole(*stays)))?;
         Some(self.without(gone))
     }

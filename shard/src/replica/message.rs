@@ -1,4 +1,4 @@
-//! What the copies of a partition tell each other.
+//! The messages that the replicas of a partition exchange.
 
 use bytes::Bytes;
 use ringmain_wal::state::{ReplicaId, Voters};
@@ -6,104 +6,104 @@ use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
 
 use super::position::Position;
 
-/// One message about one partition. It may be lost, and come late, but not twice or changed.
+/// A message about one partition. It may be lost or delayed, but not duplicated or altered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
     /// The partition.
     pub partition: PartitionId,
-    /// The newest epoch that its sender knows, or stands for.
+    /// The newest epoch that the sender knows or stands for.
     pub epoch: LeaderEpoch,
-    /// The copy that says so.
+    /// The sending replica.
     pub from: ReplicaId,
-    /// What it says.
+    /// The contents.
     pub body: Body,
 }
 
-/// What a message says.
+/// The contents of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Body {
-    /// From the leader: this stands behind that position.
+    /// From the leader: entries that follow a position.
     Append(Append),
-    /// From the leader, to a copy that lacks the beginning of its log.
+    /// From the leader, to a replica that lacks the start of the leader's log.
     Restart(Restart),
-    /// To the leader, about an append.
+    /// To the leader: the response to an append.
     Appended {
         /// The append's round.
         round: u32,
-        /// What became of it.
+        /// The result of the append.
         answer: Answer,
     },
-    /// Asks for a vote.
+    /// A vote request.
     AskVote {
-        /// Where the candidate's log ends.
+        /// The end of the candidate's log.
         position: Position,
-        /// False where it only asks whether it would be given one.
+        /// `false` for a pre-vote.
         is_real: bool,
     },
-    /// Answers that.
+    /// The response to a vote request.
     Voted {
-        /// Whether the vote is, or would be, given.
+        /// Whether the vote or pre-vote is granted.
         granted: bool,
-        /// As it was asked.
+        /// Copied from the request.
         is_real: bool,
     },
-    /// From a leader that steps down: stand for the next epoch at once, without asking first whether anybody would vote.
+    /// From a leader that is stepping down: stand for the next epoch immediately, without a pre-vote.
     TimeoutNow,
 }
 
 /// Entries of the leader's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Append {
-    /// Rises whenever the leader goes back: answers to earlier ones are outdated.
+    /// Incremented whenever the leader rewinds. Responses to earlier rounds are outdated.
     pub round: u32,
-    /// The position before them.
+    /// The position before the entries.
     pub previous: Position,
-    /// The entries, in order; none where only the rest is to be told.
+    /// The entries, in order. Empty if only the other fields are being sent.
     pub entries: Vec<Entry>,
-    /// Records below are committed.
+    /// Records below this offset are committed.
     pub high_watermark: Offset,
-    /// Records below may go.
+    /// Records below this offset may be deleted.
     pub log_start: Offset,
-    /// Deletions below may be gone from the leader's log and not known to the receiver: a copy that ends before, and has records from
-    /// others, may keep what they deleted.
+    /// Tombstones below this offset may be missing from the leader's log and unknown to the receiver. A replica that ends before it and has
+    /// records from other leaders may still hold the deleted records.
     pub forgotten_upto: Offset,
 }
 
-/// Where a copy begins anew.
+/// The point from which a replica restarts its log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Restart {
-    /// As of an append.
+    /// The round, as in an append.
     pub round: u32,
-    /// An encoded [`PartitionState`](ringmain_wal::state::PartitionState): what must be known before what follows.
+    /// An encoded [`PartitionState`](ringmain_wal::state::PartitionState): the state that precedes the following entries.
     pub state: Bytes,
-    /// Whatever the copy has: it is damaged.
+    /// Restart regardless of what the replica has, because it is damaged.
     pub replaces: bool,
 }
 
 /// An entry of a partition's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Entry {
-    /// An epoch begins.
+    /// The start of an epoch.
     EpochStart {
         /// The epoch.
         epoch: LeaderEpoch,
-        /// Who may vote from now on; none where that stays as it was.
+        /// The voters from now on. Empty if they are unchanged.
         voters: Voters,
     },
     /// A record batch, as the leader has it.
     Batch(Bytes),
 }
 
-/// What a copy says to an append.
+/// A replica's response to an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// Its log is the leader's up to here, durably.
+    /// Its log durably matches the leader's up to this position.
     Durable(Position),
-    /// It lacks the position before the entries. This is the largest one it has that is not beyond that, or its end where it starts
-    /// behind that.
+    /// It lacks the position before the entries. Contains its highest position not beyond that one, or its end if its log starts after that
+    /// one.
     Lacks(Position),
     /// It knows a newer epoch.
     Outdated,
-    /// Something of its log is damaged, or may have been deleted, or it starts where the leader's never was: it has to begin anew.
+    /// It must restart: part of its log is damaged or may have been deleted, or it starts at a position that the leader's log never had.
     Damaged,
 }

@@ -1,33 +1,33 @@
-//! Replication: the copies of a partition elect a leader, follow its log, and agree on what is committed.
+//! Replication: the replicas of a partition elect a leader, follow its log, and agree on what is committed.
 //!
-//! Raft, shaped for this log. Logic without IO over the shard's [`Store`]: messages and time in, messages out. One log holds votes,
-//! epochs and records of all partitions of a shard, so what is durable is always a prefix of what was done. What a copy says of itself
-//! goes out only when the log has come as far.
+//! This is Raft, adapted to this log, as logic without IO on top of the shard's [`Store`]: it takes messages and time, and returns
+//! messages. One log holds the votes, epochs and records of all partitions of a shard, so the durable state is always a prefix of what was
+//! done. A replica sends a message about its own state only once the log is durable that far.
 //!
-//! Messages may be lost, and come late or in any order. These rules keep that safe; the simulator has to catch wrong variants of them
+//! Messages may be lost, delayed or reordered. The following rules keep that safe. The simulator must catch incorrect variants of them
 //! (`tests/sim/mutations/cluster`).
 //!
-//! | rule | kept by |
+//! | rule | enforced by |
 //! |---|---|
-//! | A copy votes once an epoch, for no log behind its own, and says so when that is durable. | `handle_asked`, `give_vote`, `stand` |
-//! | It follows nobody of an older epoch than it knows, and leads no longer once it knows a newer one. | `handle_append`, `handle_restart`, `observe` |
-//! | Only a conflict cuts its log: behind the last position, epoch and offset, that both have. | `take` |
-//! | It acknowledges what is durable and proven equal to its leader's log. | `acknowledge` |
-//! | A record is committed when a majority of the newest voters has it, and the start of its leader's epoch. | `commit` |
-//! | What a leader says to be committed counts as far as both logs are proven equal. | `handle_append`, `handle_committed` |
-//! | A log gives way to the beginning of another only where it lacks that, and keeps its vote. | `LogShape::needs`, `handle_restart` |
-//! | Who deletes records is told so when an entry behind that is committed, which no copy takes before the log start. | `take`, `look_for_deletions` |
+//! | A replica votes once per epoch, never for a log behind its own, and responds once that is durable. | `handle_asked`, `give_vote`, `stand` |
+//! | It follows no leader of an older epoch, and steps down when it learns of a newer one. | `handle_append`, `handle_restart`, `observe` |
+//! | Only a conflict truncates its log, after the last position (epoch and offset) that both logs have. | `take` |
+//! | It acknowledges only what is durable and proven to match its leader's log. | `acknowledge` |
+//! | A record is committed when a majority of the latest voters has it and the start of its leader's epoch. | `commit` |
+//! | The leader's commit offset applies only as far as both logs are proven to match. | `handle_append`, `handle_committed` |
+//! | A log is reset to the start of another only if it lacks that start, and it keeps its vote. | `LogShape::needs`, `handle_restart` |
+//! | A deletion is acknowledged once a later entry is committed, which no replica takes before the log start. | `take`, `look_for_deletions` |
 //! | Voters change one at a time, once the start of the leader's epoch is committed. | `look_for_members` |
-//! | A copy without a vote is sent nothing before that. | `feed` |
-//! | Those of a partition that has moved change only by what was decided since its leader was elected. | `may_change_voters` |
-//! | A copy that lost what it had acknowledged gives no vote before it has everything again. | `no_vote`, `look_for_votes` |
-//! | One that may have forgotten a vote acknowledges nothing before all others follow the same leader. | `can_spare`, `note_follows` |
-//! | Where most voters are lost for good, one goes on only if all copies that are left vote for it. | `inherit`, `are_enough` |
-//! | It does so in a new million of epochs, in which nobody stands who has only heard of it. | `epoch_before`, `may_stand_after` |
+//! | A replica without a vote is sent nothing before then. | `feed` |
+//! | The voters of a moved partition change only by decisions made since its leader was elected. | `may_change_voters` |
+//! | A replica that lost acknowledged data does not vote until it has everything again. | `no_vote`, `look_for_votes` |
+//! | One that may have lost a vote acknowledges nothing until all others follow the same leader. | `can_spare`, `note_follows` |
+//! | If most voters are permanently lost, a replica continues only if all survivors vote for it. | `inherit`, `are_enough` |
+//! | It does so in a new range of a million epochs, in which no replica stands that has only heard of it. | `epoch_before`, `may_stand_after` |
 //!
-//! Reading order: `position` (logs compared), `message`, this file (the copies of a shard), `election`, `leading`, `follower`, `entries`,
-//! `following`, `room`, `emptied`, `membership`, `moves`, `in_sync`, `status`, `transfer`, `stalls`, `full_disk`, `pause`, `balance`,
-//! `refill`, `deletions`, `log_starts`, `catching_up`, `throttle`, `crowd`, `loss`, `roll_call`.
+//! Reading order: `position` (log comparison), `message`, this file (the replicas of a shard), `election`, `leading`, `follower`,
+//! `entries`, `following`, `room`, `emptied`, `membership`, `moves`, `in_sync`, `status`, `transfer`, `stalls`, `full_disk`, `pause`,
+//! `balance`, `refill`, `deletions`, `log_starts`, `catching_up`, `throttle`, `crowd`, `loss`, `roll_call`.
 
 pub mod message;
 pub mod moves;
@@ -87,99 +87,99 @@ use status::Looks;
 use throttle::Throttle;
 use transfer::{Succession, Transfer, succession};
 
-/// A peer that says nothing for so long counts as gone; each says something several times in that time.
+/// A peer that is silent for this long is considered lost. Each peer sends several messages within this time.
 pub const SILENCE_MAX: Duration = Duration::from_millis(600);
-/// How often a node says that it is there, when it has nothing else to say.
+/// The interval between heartbeats when a node has nothing else to send.
 pub const HEARTBEAT_EVERY: Duration = Duration::from_millis(100);
-/// When the next of those who may follow a lost leader stands, if the ones before did not.
+/// The delay between the election attempts of successive candidates after a leader is lost.
 const RANK_STEP: Duration = Duration::from_millis(40);
-/// A candidate without an answer tries again after this and up to as much again.
+/// A candidate without a response retries after this time plus a random delay of up to the same again.
 const RETRY_AFTER: Duration = Duration::from_millis(150);
 
-/// Who leads a partition has changed.
+/// A change of a partition's leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaderChange {
     /// The partition.
     pub partition: PartitionId,
-    /// The newest epoch known.
+    /// The newest known epoch.
     pub epoch: LeaderEpoch,
-    /// Who leads in it, as far as that is known. This node only once it can serve.
+    /// The leader of that epoch, if known. This node is reported only once it can serve.
     pub leader: Option<NodeId>,
 }
 
-/// When a peer was heard.
+/// The liveness state of a peer.
 #[derive(Clone, Copy, Debug)]
 struct Heard {
-    /// It has not been silent since.
+    /// The time since which the peer has been continuously reachable.
     since: Mono,
     last: Mono,
-    /// When it last said that its disk is full.
+    /// When the peer last reported a full disk.
     disk_full_at: Option<Mono>,
-    /// When it last said that its cluster has gone on without its data directory.
+    /// When the peer last reported that its cluster has continued without its data directory.
     given_up_at: Option<Mono>,
 }
 
-/// All copies that one shard has of replicated partitions.
+/// All replicas of replicated partitions on one shard.
 #[derive(Debug)]
 pub struct Replicas {
     node: NodeId,
     copies: BTreeMap<PartitionId, Copy>,
     outbox: Outbox,
-    /// Peers that are there; those that were lost are not among them.
+    /// The reachable peers. Lost peers are removed.
     heard: BTreeMap<Peer, Heard>,
-    /// When copies without a leader stand.
+    /// The election timers of replicas without a leader.
     timers: BTreeSet<(Mono, PartitionId)>,
     elections: Elections,
-    /// Partitions led here whose followers may have something to be told.
+    /// Partitions led here whose followers may need a message.
     due: BTreeSet<PartitionId>,
-    /// Partitions led here whose followers owe an answer, or do not know the newest high watermark.
+    /// Partitions led here whose followers owe a response or do not know the latest high watermark.
     open: BTreeSet<PartitionId>,
-    /// Partitions led here with committed records that are not on as many copies as somebody wants.
+    /// Partitions led here whose committed records are not yet on as many replicas as a request requires.
     unanswered: BTreeSet<PartitionId>,
-    /// Partitions followed here with a batch that found no room, and its bytes.
+    /// Partitions followed here with a batch that could not be appended for lack of capacity, and its size.
     without_room: BTreeMap<PartitionId, usize>,
-    /// Partitions led here that commit nothing because full disks leave no majority.
+    /// Partitions led here that cannot commit because full disks leave no majority.
     stuck: BTreeSet<PartitionId>,
-    /// Nodes to which more waits to be sent than their connections take.
+    /// Nodes for which more data is queued than their connections accept.
     congested: BTreeSet<NodeId>,
     changes: VecDeque<LeaderChange>,
     /// Peers that were silent for too long.
     silent: VecDeque<Peer>,
-    /// Copies here that have been filled again.
+    /// Local replicas that have been refilled.
     refilled: VecDeque<PartitionId>,
-    /// Copies here that were to go on without most voters, and nodes that have more.
+    /// Local replicas that were to continue without most voters, each with a node that has more data.
     ahead: VecDeque<(PartitionId, NodeId)>,
-    /// Partitions led here that another copy is to lead.
+    /// Partitions whose leadership is being transferred from here to another replica.
     transfers: BTreeMap<PartitionId, Transfer>,
-    /// Copies that are voters no longer, whatever logs say.
+    /// Replicas that are no longer voters, regardless of what the logs record.
     lost: BTreeSet<ReplicaId>,
-    /// Partitions that were led here until others were to.
+    /// Partitions whose leadership was handed from here to other replicas.
     successions: BTreeMap<PartitionId, Succession>,
-    /// Partitions led here whose voters may not be those that are wanted.
+    /// Partitions led here whose voters may differ from the desired ones.
     changing: BTreeSet<PartitionId>,
-    /// Partitions led here where somebody waits until a deletion lasts: behind which end of the log, and since when.
+    /// Partitions led here with a request waiting for a deletion to be committed: the log end at that point, and since when.
     deleting: BTreeMap<PartitionId, (Position, Mono)>,
-    /// Partitions led here in place of the copy that is to lead.
+    /// Partitions led here instead of by their preferred leader.
     lent: BTreeSet<PartitionId>,
     balanced_at: Mono,
-    /// The log hangs: nothing can be led here.
+    /// The log is stalled, so nothing can be led here.
     is_stalled: bool,
-    /// This node is about to stop, and leads nothing any more.
+    /// This node is about to stop and no longer leads anything.
     is_leaving: bool,
-    /// Copies here with something damaged.
+    /// Local replicas that are damaged.
     unsound: BTreeSet<PartitionId>,
     told_damage_at: Mono,
     catching_up: CatchingUp,
     throttle: Throttle,
     looks: Looks,
     looked_at: Mono,
-    /// This shard stood still until then, and others may have decided something that it has not heard yet.
+    /// When this shard resumed after a pause. Others may have made decisions that it has not received yet.
     woken_at: Option<Mono>,
     random: u64,
 }
 
 impl Replicas {
-    /// Copies of node `node`; `seed` sets apart when candidates of several nodes try again.
+    /// Creates the replica set of `node`. `seed` randomizes election retries, so that nodes do not retry together.
     pub fn new(node: NodeId, seed: u64) -> Self {
         Self {
             node,
@@ -218,28 +218,28 @@ impl Replicas {
         }
     }
 
-    /// Whether this shard has none.
+    /// Returns whether this shard has no replicas.
     pub fn is_empty(&self) -> bool {
         self.copies.is_empty()
     }
 
-    /// Whether this node leads the partition and can serve it: what was committed before is known.
+    /// Returns whether this node leads the partition and can serve it, which requires knowing what was committed before.
     pub fn leads(&self, id: PartitionId) -> bool {
         matches!(self.copies.get(&id).map(|copy| &copy.role), Some(Role::Leader(leading)) if leading.is_confirmed)
     }
 
-    /// The newest epoch known of a partition.
+    /// Returns the newest known epoch of a partition.
     pub fn epoch(&self, id: PartitionId) -> Option<LeaderEpoch> {
         self.copies.get(&id).map(|copy| copy.epoch)
     }
 
-    /// Whoever has all records below this has all that was committed when this copy last heard the leader. None while that is not known.
+    /// Returns an offset that covers everything committed when this replica last heard from the leader, or `None` if that is not known yet.
     pub fn committed_by_leader(&self, id: PartitionId, store: &Store) -> Option<Offset> {
         let (copy, partition) = (self.copies.get(&id)?, store.partition(id)?);
         match &copy.role {
             Role::Leader(leading) => leading.is_confirmed.then(|| partition.high_watermark()),
             Role::Follower(following) => {
-                // A leader that was just elected may not know how much is committed. All of that stands before its epoch.
+                // A newly elected leader may not know the commit offset, but everything committed precedes its epoch.
                 let begun = partition.shape().start_of(copy.epoch)?;
                 following.committed.map(|committed| committed.max(begun))
             }
@@ -247,7 +247,7 @@ impl Replicas {
         }
     }
 
-    /// The leader of that epoch says, apart from its appends, that records below `offset` are committed.
+    /// Handles a notice from the leader of `epoch`, separate from its appends, that records below `offset` are committed.
     pub fn handle_committed(&self, id: PartitionId, epoch: LeaderEpoch, offset: Offset, store: &mut Store) {
         let is_sound = store.partition(id).is_some_and(|partition| !partition.is_damaged());
         if let Some(copy) = self.copies.get(&id).filter(|copy| is_sound && copy.epoch == epoch)
@@ -257,8 +257,8 @@ impl Replicas {
         }
     }
 
-    /// Takes up the copy `me` of a partition that the store has. `initial` are its voters until its log names others; the first
-    /// of them stands first.
+    /// Adds the replica `me` of a partition that is in the store. `initial` are its voters until its log names others. The first of them
+    /// stands for election first.
     pub fn add(&mut self, now: Mono, store: &Store, id: PartitionId, me: ReplicaId, initial: Voters) {
         self.disarm(id);
         let Some(partition) = store.partition(id) else { return };
@@ -268,13 +268,13 @@ impl Replicas {
         }
         let voters = partition.voters().unwrap_or(&initial);
         let rank = voters.0.iter().position(|voter| *voter == me).unwrap_or(voters.0.len());
-        // One that arrives after others were given up is no survivor: it must not take itself for the only one left.
+        // A replica that is added after others were declared lost is not a survivor, and must not consider itself the only one left.
         let has_gone_on = !self.lost.is_empty() && !initial.0.contains(&me);
         self.copies.insert(id, Copy { has_gone_on, ..Copy::new(me, initial, epoch) });
         self.arm(id, now + RANK_STEP * u32::try_from(rank).unwrap_or(u32::MAX));
     }
 
-    /// The partition is gone from this node.
+    /// Removes a partition's replica from this node.
     pub fn remove(&mut self, id: PartitionId) {
         self.disarm(id);
         self.copies.remove(&id);
@@ -288,7 +288,7 @@ impl Replicas {
         self.stuck.remove(&id);
     }
 
-    /// A peer said something, whatever it was.
+    /// Records that a message of any kind was received from a peer.
     pub fn handle_heard(&mut self, now: Mono, peer: Peer) {
         if let Some(heard) = self.heard.get_mut(&peer) {
             heard.last = now;
@@ -296,12 +296,12 @@ impl Replicas {
             let heard = Heard { since: now, last: now, disk_full_at: None, given_up_at: None };
             self.heard.insert(peer, heard);
             self.wake_orphans(now);
-            // While it seemed gone, its copies were told nothing.
+            // Its replicas were sent nothing while it was considered lost.
             self.handle_connected(peer);
         }
     }
 
-    /// A connection to a peer is there, anew perhaps: what was under way to it may be lost.
+    /// Handles a new connection to a peer. Messages in flight on a previous one may be lost.
     pub fn handle_connected(&mut self, peer: Peer) {
         for (&id, copy) in &mut self.copies {
             if let Role::Leader(leading) = &mut copy.role
@@ -312,7 +312,7 @@ impl Replicas {
         }
     }
 
-    /// A peer is gone: its process ended, or it was silent for too long.
+    /// Handles the loss of a peer, whose process ended or which was silent for too long.
     pub fn handle_lost(&mut self, now: Mono, peer: Peer, store: &mut Store) {
         self.heard.remove(&peer);
         let orphans: Vec<PartitionId> =
@@ -325,7 +325,7 @@ impl Replicas {
         self.look_for_majorities(now, store);
     }
 
-    /// A message of a peer.
+    /// Handles a message from a peer.
     pub fn handle_message<M>(
         &mut self,
         now: Mono,
@@ -336,7 +336,7 @@ impl Replicas {
     ) {
         let Message { partition: id, epoch, from, body } = message;
         if !self.copies.contains_key(&id) || store.partition(id).is_none() {
-            // The catalog of this node is behind: its sender tries again.
+            // This node's catalog is behind. The sender will retry.
             return;
         }
         match body {
@@ -360,8 +360,7 @@ impl Replicas {
         }
     }
 
-    /// The log may have become durable further on, and batches may have left for it. To be called after whatever happened to
-    /// the store.
+    /// Reacts to progress in the store, such as a higher durable position or submitted batches. Call this after every change to the store.
     pub fn handle_store(&mut self, now: Mono, store: &mut Store) {
         while let Some(id) = store.poll_advanced() {
             match self.copies.get(&id).map(|copy| &copy.role) {
@@ -378,7 +377,7 @@ impl Replicas {
             self.handle_damage(id);
         }
         while let Some(id) = store.poll_frozen() {
-            // Who follows has nobody to feed.
+            // Only a leader has followers to send to.
             if self.is_leader(id) {
                 self.due.insert(id);
             }
@@ -391,8 +390,8 @@ impl Replicas {
         }
     }
 
-    /// Lets those stand whose time has come. To be called behind [`handle_store`](Self::handle_store), and before the store's turn
-    /// ends, because it puts votes into the log.
+    /// Starts the elections that are due. Call this after [`handle_store`](Self::handle_store) and before the store's iteration ends,
+    /// because it writes votes to the log.
     pub fn poll_timers(&mut self, now: Mono, store: &mut Store) {
         self.handle_time(now, store);
         if self.timers.first().is_some_and(|&(due, _)| due <= now) {
@@ -403,9 +402,9 @@ impl Replicas {
         }
     }
 
-    /// The time has come for some who have no leader.
+    /// Starts pre-votes for the replicas whose election timers have expired.
     fn handle_timers(&mut self, now: Mono, store: &mut Store) {
-        // Nothing else can be decided without the metadata, so it waits for no other election.
+        // Nothing else can be decided without the metadata, so its election does not wait for others.
         let metadata = self.copies.get(&PartitionId::METADATA).and_then(|copy| copy.stands_at);
         if metadata.is_some_and(|due| due <= now) {
             self.disarm(PartitionId::METADATA);
@@ -420,7 +419,7 @@ impl Replicas {
         }
     }
 
-    /// Looks for what happens by nothing being heard.
+    /// Runs the periodic checks for conditions that no message signals.
     fn look_around(&mut self, now: Mono, store: &mut Store) {
         let span = now.since(self.looked_at);
         let has_paused = span > LOOKS_WITHIN;
@@ -431,7 +430,7 @@ impl Replicas {
         }
         self.look_for_silence(now, store);
         self.look_for_elections(now);
-        // What was to be written before a pause may leave only now.
+        // Writes queued before a pause may only be submitted now, which is not a stall.
         if !has_paused {
             self.look_for_stall(now, store);
         }
@@ -448,38 +447,39 @@ impl Replicas {
         self.look_for_paces(now, store);
     }
 
-    /// Tells followers what there is to tell. To be called after the store's turn, when what was appended has left for the log.
+    /// Sends pending appends and updates to followers. Call this after the store's iteration, once appended batches are submitted to the
+    /// log.
     pub fn feed_followers<M>(&mut self, now: Mono, store: &mut Store, effects: &mut Effects<M>) {
         self.handle_store(now, store);
         while let Some(id) = self.due.pop_first() {
             self.feed(now, id, store, effects);
         }
-        // Old records come behind all that is new.
+        // Catch-up reads come after all new records.
         while let Some(id) = self.catching_up.next_turn(now) {
             self.feed(now, id, store, effects);
         }
         self.catching_up.finish_turn(store);
     }
 
-    /// When [`poll_timers`](Self::poll_timers) is wanted next if nothing happens before.
+    /// Returns when [`poll_timers`](Self::poll_timers) must be called next if no event arrives first.
     pub fn deadline(&self) -> Option<Mono> {
         let look = (!self.copies.is_empty()).then_some(self.looked_at + HEARTBEAT_EVERY);
-        // Those who wait for room go on when an election has ended, or with the next look.
+        // Replicas waiting for an election slot proceed when an election ends, or at the next periodic check.
         let timer = self.timers.first().filter(|_| !self.elections.is_full()).map(|&(due, _)| due);
         look.into_iter().chain(timer).chain(self.catching_up.deadline()).min()
     }
 
-    /// The next message to be sent.
+    /// Returns the next message to send.
     pub fn poll_message(&mut self, store: &Store) -> Option<(NodeId, Message)> {
         self.outbox.poll(store.durable_upto())
     }
 
-    /// The next change of a leader.
+    /// Returns the next leader change.
     pub fn poll_change(&mut self) -> Option<LeaderChange> {
         self.changes.pop_front()
     }
 
-    /// More waits for these nodes than their connections take: their copies are sent nothing new before that is out.
+    /// Sets the nodes whose connections are congested. Their replicas are sent nothing new until the backlog is sent.
     pub fn note_congested(&mut self, nodes: BTreeSet<NodeId>) {
         if !self.congested.is_subset(&nodes) {
             self.due.extend(&self.open);
@@ -487,53 +487,54 @@ impl Replicas {
         self.congested = nodes;
     }
 
-    /// The next peer that was silent for too long: what it was asked may never be answered.
+    /// Returns the next peer that was silent for too long. Requests to it may never get a response.
     pub fn poll_silent(&mut self) -> Option<Peer> {
         self.silent.pop_front()
     }
 
-    /// The next copy on this node that has been filled again from the others.
+    /// Returns the next local replica that has been refilled from the others.
     pub fn poll_refilled(&mut self) -> Option<PartitionId> {
         self.refilled.pop_front()
     }
 
-    /// The next partition whose copy here does not go on as [`inherit`](Self::inherit) would have it, because that node has more of it.
+    /// Returns the next partition whose local replica cannot continue as [`inherit`](Self::inherit) requested, and the node that has more
+    /// data.
     pub fn poll_ahead(&mut self) -> Option<(PartitionId, NodeId)> {
         self.ahead.pop_front()
     }
 
-    /// The voters that count for a copy.
+    /// Returns the effective voters of a replica.
     fn voters(&self, id: PartitionId, store: &Store) -> Voters {
         if let Some(heirs) = self.copies.get(&id).and_then(|copy| copy.heirs.clone()) {
             return heirs;
         }
         let Voters(mut voters) = self.named_voters(id, store);
-        // Disks that were given up may be found again, and vote again.
+        // Disks that were declared lost may be found and vote again.
         if !self.lost.is_empty()
             && let Some(copy) = self.copies.get(&id).filter(|copy| !copy.has_gone_on)
         {
             voters.retain(|voter| !self.lost.contains(voter));
             if voters.is_empty() {
-                // It did not vote yet, and is the only one left.
+                // This replica was not a voter yet, and is the only one left.
                 voters.push(copy.me);
             }
         }
         Voters(voters)
     }
 
-    /// The same with those that are lost.
+    /// Returns the configured voters, including lost ones.
     fn named_voters(&self, id: PartitionId, store: &Store) -> Voters {
         let named = store.partition(id).and_then(|partition| partition.voters().cloned());
         named.or_else(|| self.copies.get(&id).map(|copy| copy.initial.clone())).unwrap_or_default()
     }
 
-    /// How many others come before this copy when `lost` no longer leads.
+    /// Returns this replica's rank among the successors of the leader `lost`.
     fn rank_behind(&self, store: &Store, id: PartitionId, lost: NodeId) -> u32 {
         let successors = succession(id, &self.voters(id, store), lost);
         successors.iter().position(|voter| voter.node == self.node).unwrap_or(successors.len()) as u32
     }
 
-    /// Peers that have been silent for too long are lost.
+    /// Declares peers lost that have been silent for too long.
     fn look_for_silence(&mut self, now: Mono, store: &mut Store) {
         let silent = self.heard.iter().filter(|(_, heard)| now.since(heard.last) > SILENCE_MAX);
         for peer in silent.map(|(&peer, _)| peer).collect::<Vec<_>>() {
@@ -542,7 +543,7 @@ impl Replicas {
         }
     }
 
-    /// Who leads and hears no majority leads no longer: another may, and nobody is to wait here.
+    /// Steps down in every partition whose majority is unreachable. Another replica may lead, and requests must not wait here.
     fn look_for_majorities(&mut self, now: Mono, store: &mut Store) {
         let nodes: BTreeSet<NodeId> = self.heard.keys().map(|peer| peer.node).collect();
         let leading = self.copies.iter().filter(|(_, copy)| matches!(copy.role, Role::Leader(_)));
@@ -568,14 +569,14 @@ impl Replicas {
         }
     }
 
-    /// The same, at a time that differs from that of others.
+    /// Arms the election timer with a randomized backoff.
     fn arm_for_retry(&mut self, now: Mono, id: PartitionId) {
         // Xorshift (Marsaglia, 2003).
         self.random ^= self.random << 13;
         self.random ^= self.random >> 7;
         self.random ^= self.random << 17;
         let more_ns = self.random % u64::try_from(RETRY_AFTER.as_nanos()).unwrap_or(1);
-        // A disk on which votes take longer than that needs more time.
+        // Back off, because votes may take longer than that to become durable on a slow disk.
         let tries = |copy: &Copy| copy.tries.saturating_sub(1).max(copy.canvassed.saturating_sub(2)).min(5);
         let tries = self.copies.get(&id).map_or(0, tries);
         self.arm(id, now + RETRY_AFTER * (1 << tries) + Duration::from_nanos(more_ns));

@@ -1,8 +1,8 @@
-//! Partitions that move to other nodes: what their leaders may do for that, and what they tell of it.
+//! Partition moves between nodes: what a leader may do for a move, and how it reports progress.
 //!
-//! A node may hear of the metadata late, and a copy that has left deletes its records. So the leader of a partition that has ever moved
-//! changes its voters only with a permit: a record of the metadata that names an epoch of its own reign. Who has that has all that was
-//! decided before it was elected, and cannot take a move back that is over.
+//! A node may receive metadata late, and a removed replica deletes its records. So the leader of a partition that has ever moved changes
+//! its voters only with a permit: a metadata record that names an epoch of its own uninterrupted leadership. A leader with that record has
+//! everything decided before its election, and cannot undo a completed move.
 //!
 //! Repair comes before moves. A replica that makes up for a replaced disk is not part of the move: the throttle does not apply to it, and
 //! the partition counts as under-replicated until it votes.
@@ -17,21 +17,22 @@ use super::Replicas;
 use super::copy::{Copy, Role};
 use super::membership::Next;
 
-/// What a leader may do to bring about the voters that are wanted.
+/// What a leader may do to reach the desired voters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Mandate {
-    /// The partition has never moved: it takes in the copies of disks that were replaced.
+    /// The partition has never moved. The leader only adds the replicas of replaced disks.
     #[default]
     SameNodes,
-    /// Anything; these further copies get all records and no vote. For the metadata, of which its leader always knows the newest.
+    /// Any change is allowed, and these additional replicas receive all records without voting. Used for the metadata, whose leader always
+    /// has the latest.
     Learners(Vec<ReplicaId>),
-    /// What its permit allows.
+    /// Changes require a permit.
     Permit {
-        /// Tells this wish from earlier ones.
+        /// Distinguishes this request from earlier ones.
         serial: u64,
         /// While the partition moves: the replicas that it moves from, on the disks that their nodes have now.
         moving_from: Option<Vec<ReplicaId>>,
-        /// The leader of this epoch may change the voters, for as long as no other one leads.
+        /// The leader of this epoch may change the voters, until another replica leads.
         epoch: Option<LeaderEpoch>,
     },
 }
@@ -45,40 +46,40 @@ impl Mandate {
         matches!(self, Self::Permit { moving_from: Some(_), .. })
     }
 
-    /// Whether a move is under way that gives the partition this replica.
+    /// Returns whether a move in progress adds this replica to the partition.
     pub(super) fn adds(&self, replica: ReplicaId) -> bool {
         matches!(self, Self::Permit { moving_from: Some(from), .. } if !from.contains(&replica))
     }
 }
 
-/// How far a move is.
+/// The stage of a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
-    /// Copies are being filled, or something else takes a moment.
+    /// Replicas are being filled, or another step is in progress.
     Working,
-    /// The voters can be changed, with a permit.
+    /// The voters can be changed once there is a permit.
     NeedsPermit,
-    /// It is committed that those vote who are wanted.
+    /// The desired voter set is committed.
     Done,
 }
 
-/// What a leader tells of a partition whose voters are to change.
+/// A leader's report on a partition whose voters are to change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MoveStatus {
     /// The partition.
     pub partition: PartitionId,
-    /// That of its [`Mandate::Permit`].
+    /// The serial number of its [`Mandate::Permit`].
     pub serial: u64,
-    /// In which it leads.
+    /// The epoch in which the reporting replica leads.
     pub epoch: LeaderEpoch,
-    /// How far it is.
+    /// The stage of the move.
     pub stage: Stage,
-    /// Nodes with a copy that is wanted, of which nothing is heard or whose disks are full.
+    /// The nodes of desired replicas that are unreachable or whose disks are full.
     pub waits_for: Vec<NodeId>,
 }
 
 impl Copy {
-    /// Whether it may change the voters, if it leads.
+    /// Returns whether this replica may change the voters if it leads.
     pub(super) fn may_change_voters(&self) -> bool {
         match self.mandate {
             Mandate::SameNodes | Mandate::Learners(_) => true,
@@ -88,7 +89,7 @@ impl Copy {
         }
     }
 
-    /// It has been elected, and the epoch before in its log is `before`.
+    /// Records that this replica was elected. `before` is the previous epoch in its log.
     pub(super) fn note_elected(&mut self, before: LeaderEpoch) {
         let goes_on = self.reign.as_ref().filter(|reign| *reign.end() == before);
         self.reign = Some(goes_on.map_or(self.epoch, |reign| *reign.start())..=self.epoch);
@@ -110,7 +111,7 @@ impl Copy {
 }
 
 impl Replicas {
-    /// Partitions that are led here and whose voters change by permits.
+    /// Returns the status of the partitions led here whose voters change by permit.
     pub fn moves<'a>(&'a self, store: &'a Store) -> impl Iterator<Item = MoveStatus> {
         let full_disks = self.full_disks();
         self.changing.iter().filter_map(move |&id| {
@@ -130,7 +131,7 @@ impl Replicas {
         })
     }
 
-    /// Bytes that the new copies of a partition lack, all together, taking its records to be equally large.
+    /// Estimates the total bytes that a partition's new replicas lack, assuming that its records are equally large.
     pub fn bytes_to_move(&self, partition: &Partition) -> u64 {
         let Some(copy) = self.copies.get(&partition.id()) else { return 0 };
         let Role::Leader(leading) = &copy.role else { return 0 };

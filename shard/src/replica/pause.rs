@@ -1,4 +1,4 @@
-//! A shard that stood still itself, on a busy core or in a stopped process: that says nothing of the others.
+//! Handles a pause of this shard, caused by a busy core or a stopped process. A pause says nothing about the peers' liveness.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -13,23 +13,23 @@ use super::copy::{Copy, Role};
 use super::in_sync::Pace;
 use super::{HEARTBEAT_EVERY, Replicas, SILENCE_MAX};
 
-/// Looks at peers are no further apart, unless the shard stood still.
+/// The maximum interval between periodic peer checks. A longer one means that the shard was paused.
 pub(super) const LOOKS_WITHIN: Duration = HEARTBEAT_EVERY.saturating_mul(2);
 
-/// So long after a shard stood still, it has heard whoever leads now, or takes that one for lost.
+/// The time after a pause within which the shard has heard from the current leader or declared it lost.
 const HEARD_WITHIN: Duration = SILENCE_MAX.saturating_add(LOOKS_WITHIN);
 
-/// So long after a shard stood still, it has read what had come meanwhile.
+/// The time after a pause within which the shard has read the messages that arrived during it.
 const READ_WITHIN: Duration = LOOKS_WITHIN;
 
-/// Whether others take a shard for lost that says nothing for so long.
+/// Returns whether peers consider a shard lost that is silent for `span`.
 fn is_taken_for_lost(span: Duration) -> bool {
     span + HEARTBEAT_EVERY >= SILENCE_MAX
 }
 
 impl Replicas {
-    /// An event is about to be dealt with. If this shard stood still before it, others may lead by now: until they have agreed that
-    /// this one leads on, it takes no records, and tells nobody who has read from a newer leader that there are no such.
+    /// Detects a pause before an event is handled. Other replicas may lead after a pause. Until they have confirmed this one as leader, it
+    /// accepts no records, and does not tell a client that has read from a newer leader that those records do not exist.
     pub fn handle_time(&mut self, now: Mono, store: &mut Store) {
         self.forget_pause(now);
         let span = now.since(self.looked_at);
@@ -40,32 +40,34 @@ impl Replicas {
         }
     }
 
-    /// Whether this shard stood still, and may not have heard yet what others have decided meanwhile.
+    /// Returns whether this shard was recently paused, and may not know yet what others decided in the meantime.
     pub fn has_just_woken(&self) -> bool {
         self.woken_at.is_some()
     }
 
-    /// Whether what is dealt with now may have lain here while this shard stood still. Who sent it may have asked another node since.
+    /// Returns whether the current event may have been queued during a pause. Its sender may have tried another node since.
     pub fn reads_late(&self, now: Mono) -> bool {
         self.woken_at.is_some_and(|woken_at| now < woken_at + READ_WITHIN)
     }
 
-    /// Time has passed since it stood still. To be called before [`has_just_woken`](Self::has_just_woken) in a turn without events.
+    /// Clears the pause state once enough time has passed. Call this before [`has_just_woken`](Self::has_just_woken) in an iteration
+    /// without events.
     pub fn forget_pause(&mut self, now: Mono) {
         self.woken_at = self.woken_at.filter(|&woken_at| now < woken_at + HEARD_WITHIN);
     }
 
-    /// The last look at peers was `span` ago. What they have said since then is still to be read, so they were not silent.
+    /// Handles a gap of `span` since the last peer check. The peers' messages from that time are still unread, so they do not count as
+    /// silent.
     ///
-    /// They may have taken this shard for lost, and follow others: what it leads it serves again when it is elected anew. Nobody
-    /// waits for silence before that. No newer leader is disturbed: it has at least the epoch that this copy stands for, in which a
-    /// majority has voted. Who was a candidate may have gone further, so it asks first.
+    /// They may have declared this shard lost and follow other leaders, so it serves its partitions again only after being re-elected. That
+    /// election does not wait for a silence timeout. It does not disrupt a newer leader, which has at least the epoch that this replica
+    /// stands for, and a majority's votes in it. A replica that was a candidate may be at a higher epoch, so it runs a pre-vote first.
     pub(super) fn handle_pause(&mut self, now: Mono, span: Duration, store: &mut Store) {
         let missed = span.saturating_sub(LOOKS_WITHIN);
         for heard in self.heard.values_mut() {
             heard.last = now.min(heard.last + missed);
         }
-        // Who is about to stop lets others lead in any case.
+        // A node that is about to stop hands over its leaderships anyway.
         if self.is_leaving || !is_taken_for_lost(span) {
             return;
         }
@@ -75,16 +77,16 @@ impl Replicas {
             }
         }
         let before = Mono(now.0.saturating_sub(u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)));
-        // Who stands again to change the voters goes on as leader meanwhile.
+        // A leader that stands again to change the voters keeps acting as leader in the meantime.
         let leads = |copy: &Copy| matches!(copy.role, Role::Leader(_) | Role::Candidate { .. });
         let led = self.copies.iter().filter(|(_, copy)| leads(copy));
         for id in led.map(|(&id, _)| id).collect::<Vec<PartitionId>>() {
-            // Nobody else can lead what has one voter.
+            // No other replica can lead a partition with one voter.
             if self.voters(id, store).0.len() <= 1 {
                 continue;
             }
             store.hold(id);
-            // Producers that want several copies are not refused because none has answered to the new epoch yet.
+            // Do not reject producers that require several replicas just because none has responded to the new epoch yet.
             let end = store.partition(id).map_or(Offset::ZERO, Partition::end);
             if let Some(copy) = self.copies.get_mut(&id) {
                 copy.keep_in_sync(before, now, end);
@@ -93,10 +95,10 @@ impl Replicas {
                 self.transfers.remove(&id);
                 self.forget_leader(id);
             } else if let Some(copy) = self.copies.get_mut(&id) {
-                // Votes that were given before the pause do not say that nobody else leads by now.
+                // Votes from before the pause do not prove that no other replica leads now.
                 copy.role = Role::Canvassing { willing: BTreeSet::new() };
             }
-            // As soon as there is room for one more election.
+            // Stand as soon as an election slot is free.
             self.arm(id, now);
         }
     }

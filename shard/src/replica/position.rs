@@ -1,38 +1,38 @@
-//! Where logs of the same partition end, where they part, and how two replicas find that out.
+//! Log positions, and how two replicas of a partition find where their logs end and diverge.
 //!
-//! A log is a row of epochs, each with its start and its records. Of two logs that have a [`Position`] in common all before it
-//! is the same, so a replica needs to know no more of another than positions.
+//! A log is a sequence of epochs, each with its start and its records. If two logs have a [`Position`] in common, they are identical up to
+//! it, so replicas only need to exchange positions.
 
 use ringmain_wire::ids::{LeaderEpoch, Offset};
 
-/// A place in a partition's log: behind the last record before `offset`, and behind the start of `epoch`. Ordered by epoch
-/// first, as logs are when votes are given. View: cluster.
+/// A position in a partition's log: after the last record before `offset`, and after the start of `epoch`. Ordered by epoch first, as logs
+/// are compared in elections. View: cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
-    /// The epoch of what stands before it.
+    /// The epoch of the entry before this position.
     pub epoch: LeaderEpoch,
-    /// The offset of what stands behind it.
+    /// The offset of the next record.
     pub offset: Offset,
 }
 
-/// Which epochs a log has, where it starts and where it ends.
+/// The epochs, start and end of a log.
 #[derive(Clone, Copy, Debug)]
 pub struct LogShape<'a> {
-    /// Epochs and their first offsets, oldest first; those before the log start may be among them.
+    /// Epochs and their first offsets, oldest first. May include epochs before the log start.
     pub epochs: &'a [(LeaderEpoch, Offset)],
-    /// The position of the log start; all zero where nothing was ever let go.
+    /// The position of the log start. All zero if nothing was ever deleted.
     pub start: Position,
     /// The offset of the next record.
     pub end: Offset,
 }
 
 impl LogShape<'_> {
-    /// The position of its end.
+    /// Returns the position of the log's end.
     pub fn end_position(&self) -> Position {
         self.rows().next_back().map_or(self.start, |(epoch, _)| Position { epoch, offset: self.end })
     }
 
-    /// Whether the log has this position, its start included. Of what stands before its start it cannot say.
+    /// Returns whether the log contains this position, including its start. Positions before the start are unknown.
     pub fn holds(&self, position: Position) -> bool {
         if position.epoch == LeaderEpoch(0) {
             return position == self.start;
@@ -44,19 +44,19 @@ impl LogShape<'_> {
         })
     }
 
-    /// Where an epoch begins, or the log within it; none where that has nothing of it.
+    /// Returns where an epoch begins, or the log start if that is inside it. Returns `None` if the log has nothing of the epoch.
     pub fn start_of(&self, epoch: LeaderEpoch) -> Option<Offset> {
         self.rows().find(|&(of, _)| of == epoch).map(|(_, start)| start)
     }
 
-    /// Whether a copy that is told how a log begins at `position` takes that in place of its own. Else its own has all of it, or begins
-    /// further on.
+    /// Returns whether this log must be replaced by one that starts at `position`. Otherwise it already contains that position or starts
+    /// after it.
     pub fn needs(&self, position: Position) -> bool {
         position > self.start && !self.holds(position)
     }
 
-    /// The largest position that is not beyond `asked`, or the log start if all are: a follower's answer to an append that
-    /// does not fit, and what the leader makes of that answer.
+    /// Returns the highest position not beyond `asked`, or the log start if there is none. A follower uses it to respond to a mismatched
+    /// append, and the leader to interpret that response.
     pub fn at_most(&self, asked: Position) -> Position {
         for row in (0..self.rows().count()).rev() {
             let Some((epoch, start)) = self.rows().nth(row) else { continue };
@@ -70,7 +70,7 @@ impl LogShape<'_> {
         self.start
     }
 
-    /// Epochs from the log start on, the one that it lies in first, as if that had begun there.
+    /// Returns the epochs from the log start on. The first is the one that contains the log start, as if it began there.
     fn rows(&self) -> impl DoubleEndedIterator<Item = (LeaderEpoch, Offset)> {
         let start = self.start;
         let first = (start != Position::default()).then_some((start.epoch, start.offset));

@@ -1,20 +1,21 @@
-//! A copy that is damaged gets everything anew from its leader, while the others are enough without it.
+//! Refills a damaged replica from its leader, provided that the others form a majority without it.
 //!
-//! It goes on voting and following as well as it can until its leader lets it begin anew; one whose own log is damaged does neither,
-//! because that may have lost votes. From then on it lacks what it had acknowledged, so it gives no votes: it has voted, durably, in an
-//! epoch that never comes. Once it has the start of its leader's epoch and all that leader knows to be committed, whatever was committed
-//! with its help before is there again, and it votes.
+//! The replica keeps voting and following as far as it can until its leader lets it restart. One whose own log is damaged does neither,
+//! because it may have lost votes. After the restart it lacks data that it had acknowledged, so it does not vote: it has durably voted in
+//! an epoch that never occurs. Once it has the start of its leader's epoch and everything that this leader knows to be committed, it again
+//! has everything that it helped to commit, and it votes.
 //!
-//! That rests on three things. What it said of its former log counts for nothing that is committed from then on, and what its leader had
-//! counted before lies below the high watermark that it has to reach. It never again follows an older leader, by whose high watermark it
-//! would vote too early. And nobody leads, or comes to lead, a newer epoch with a vote that it has forgotten, while it helps to commit in
-//! this one. Whoever got such a vote knew that epoch before it asked. So the copy begins anew only when all other voters have answered its
-//! leader since it is there, in that one's epoch. A majority is not enough: it could still elect one of the rest, together with the lost
-//! vote. With each new connection they are asked again, because another process may be there that has forgotten more.
+//! This relies on three things. First, its acknowledgements for its previous log count for no later commit, and what its leader had already
+//! counted is below the high watermark that it must reach. Second, it never again follows an older leader, whose high watermark would let
+//! it vote too early. Third, while it helps to commit in this epoch, no replica leads or wins a newer epoch with a vote that it has
+//! forgotten. A replica that got such a vote knew that epoch before requesting it. So the restart happens only after all other voters have
+//! responded to the leader, in the leader's epoch, since the damaged replica connected. A majority is not enough, because it could still
+//! elect one of the rest together with the lost vote. The voters are queried again on each new connection, because a new process may have
+//! forgotten more.
 //!
-//! Two others need none of that. A copy that only lacks the beginning keeps its vote, and lets go nothing that it has acknowledged and that
-//! its leader still has. One on an empty disk has another id, and has promised nothing: the one before goes on counting as a voter that is
-//! silent, until the voters change.
+//! Two other cases need none of this. A replica that only lacks the start of the log keeps its vote, and drops nothing that it has
+//! acknowledged and that its leader still has. A replica on an empty disk has a new id and has promised nothing. Its predecessor counts as
+//! a silent voter until the voters change.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -32,60 +33,60 @@ use super::election::Head;
 use super::leading::Leading;
 use super::message::{Answer, Body, Message};
 
-/// Epochs behind this one never come.
+/// Epochs above this one never occur.
 const LAST_EPOCH: LeaderEpoch = LeaderEpoch(i32::MAX / 2);
 
-/// The vote of a copy that the leader of `epoch` refills. It tells that epoch too, which a crash must not take back.
+/// Returns the vote of a replica that the leader of `epoch` is refilling. It also encodes that epoch, which must survive a crash.
 pub(super) const fn no_vote(epoch: LeaderEpoch) -> Vote {
     Vote { epoch: LeaderEpoch(i32::MAX - epoch.get()), candidate: None }
 }
 
-/// Whether a copy that has voted so is being refilled, and gives no votes.
+/// Returns whether this vote marks a replica that is being refilled and does not vote.
 pub(super) fn gives_none(vote: Vote) -> bool {
     vote.epoch > LAST_EPOCH
 }
 
-/// The epoch below which a copy that has voted so neither votes nor follows.
+/// Returns the epoch below which a replica with this vote neither votes nor follows.
 pub(super) fn epoch_of(vote: Vote) -> LeaderEpoch {
     if gives_none(vote) { LeaderEpoch(i32::MAX - vote.epoch.get()) } else { vote.epoch }
 }
 
-/// Whether a copy can lead, and help to decide who does.
+/// Returns whether a replica can lead and take part in elections.
 pub(super) fn is_sound(partition: &Partition) -> bool {
     !partition.is_damaged() && has_vote(partition)
 }
 
-/// Whether a copy knows how it has voted, and votes again.
+/// Returns whether a replica knows its past votes and may vote.
 pub(super) fn has_vote(partition: &Partition) -> bool {
     !partition.is_unproven() && !gives_none(partition.vote())
 }
 
-/// How often a damaged copy says so.
+/// The interval at which a damaged replica reports its damage.
 const SAYS_EVERY: Duration = Duration::from_secs(1);
-/// Who has not said so for that long is damaged no more.
+/// A replica that has not reported damage for this long counts as repaired.
 const REPAIRED_AFTER: Duration = SAYS_EVERY.saturating_mul(3);
-/// A leader knows who keeps up when it has led for so long.
+/// The time after which a new leader knows which followers are in sync.
 pub(super) const KNOWS_AFTER: Duration = Duration::from_secs(1);
-/// Those that are enough without a damaged copy lack no more than what came in that time.
+/// The maximum lag of the replicas that form a majority without a damaged one.
 const LACK_AT_MOST: Duration = Duration::from_millis(200);
 
 impl Copy {
-    /// Whether another copy has said lately that it is damaged: then it declines to lead.
+    /// Returns whether another replica recently reported damage, in which case it declines to lead.
     pub(super) fn knows_damaged(&self, now: Mono, other: ReplicaId) -> bool {
         self.damaged.get(&other).is_some_and(|said| now.since(*said) <= REPAIRED_AFTER)
     }
 }
 
 impl Leading {
-    /// A copy says that it is damaged. When it does so first, the other voters are asked whether they follow this leader; says whether
-    /// they are.
+    /// Handles a damage report. On a replica's first report, queries the other voters to confirm that they follow this leader, and returns
+    /// `true`.
     fn ask_others(&mut self, damaged: ReplicaId, Voters(voters): &Voters) -> bool {
         if self.unheard.contains_key(&damaged) {
             return false;
         }
         let others = self.followers.iter_mut();
         let others = others.filter(|other| other.id != damaged && voters.contains(&other.id));
-        // What was on its way before is of an earlier round.
+        // Start a new round, so that responses already in flight do not count.
         let asked = others.map(|other| {
             other.go_back(other.sent_before());
             other.id
@@ -96,17 +97,17 @@ impl Leading {
 }
 
 impl Replicas {
-    /// Something that is stored of a partition turned out to be damaged.
+    /// Handles the discovery of damage in a partition's stored data.
     pub(crate) fn handle_damage(&mut self, id: PartitionId) {
-        // A node without the metadata does not know what it has.
+        // The metadata is exempt, because a node without it does not know what it has.
         if id != PartitionId::METADATA && self.copies.contains_key(&id) {
             self.unsound.insert(id);
-            // Who leads gives that away first.
+            // A leader first hands over its leadership.
             self.note_leading(id);
         }
     }
 
-    /// Damaged copies tell their leaders.
+    /// Reports the damage of local replicas to their leaders.
     pub(super) fn look_for_damage(&mut self, now: Mono) {
         if self.unsound.is_empty() || now < self.told_damage_at + SAYS_EVERY {
             return;
@@ -124,7 +125,7 @@ impl Replicas {
         }
     }
 
-    /// A copy says that it is damaged: it begins anew if the others are enough without it.
+    /// Handles a follower's damage report. The follower restarts if the others form a majority without it.
     pub(super) fn handle_damaged(&mut self, now: Mono, id: PartitionId, from: ReplicaId, store: &Store) {
         let voters = self.voters(id, store);
         let Some(copy) = self.copies.get_mut(&id) else { return };
@@ -146,8 +147,8 @@ impl Replicas {
         }
     }
 
-    /// A copy has answered in `epoch`. If that was to the newest round, it followed this leader when it was asked, or later: damaged
-    /// copies may have waited for that.
+    /// Records a response in `epoch`. A response to the newest round proves that the replica followed this leader when it was queried or
+    /// later, which damaged replicas may be waiting for.
     pub(super) fn note_follows(&mut self, now: Mono, (id, epoch, from): Head, round: u32, store: &Store) {
         let Some(copy) = self.copies.get_mut(&id).filter(|copy| copy.epoch == epoch) else { return };
         let Role::Leader(leading) = &mut copy.role else { return };
@@ -165,8 +166,8 @@ impl Replicas {
         }
     }
 
-    /// Copies that are to begin anew may have to wait until somebody reads for them where. If the others are no longer enough then,
-    /// they go on as they are.
+    /// Cancels pending refills if the other replicas no longer form a majority. A refill can be pending while its restart position is read
+    /// from a segment.
     pub(super) fn keep_what_is_needed(&mut self, now: Mono, id: PartitionId, store: &Store) {
         let Some(Role::Leader(leading)) = self.copies.get(&id).map(|copy| &copy.role) else { return };
         let waiting = leading.followers.iter().filter(|follower| follower.waits_to_begin_anew());
@@ -179,7 +180,8 @@ impl Replicas {
         }
     }
 
-    /// Whether the copies of a partition that is led here are enough without one of them, and nobody leads with a vote that it forgot.
+    /// Returns whether a partition led here has a majority without `damaged`, and no replica leads with a vote that `damaged` has
+    /// forgotten.
     fn can_spare(&self, now: Mono, id: PartitionId, damaged: ReplicaId, store: &Store) -> bool {
         let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { return false };
         let Role::Leader(leading) = &copy.role else { return false };
@@ -196,7 +198,7 @@ impl Replicas {
             && voters.0.iter().filter(keeps_up).count() * 2 > voters.0.len()
     }
 
-    /// A copy that was refilled votes again if it has everything by now.
+    /// Restores the vote of a refilled replica once it has caught up.
     pub(super) fn look_for_votes(&mut self, id: PartitionId, store: &mut Store) {
         let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { return };
         let Role::Follower(following) = &copy.role else { return };
@@ -206,7 +208,7 @@ impl Replicas {
             && following.committed.is_some_and(|committed| durable.offset >= committed)
         {
             self.refilled.push_back(id);
-            // Refused only when the log is being closed: the next start goes on from here.
+            // This fails only while the log is closing. The next run continues from here.
             let _ = store.vote(id, Vote { epoch: copy.epoch, candidate: None });
         }
     }

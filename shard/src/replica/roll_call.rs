@@ -1,7 +1,7 @@
-//! Whether a leader still leads. One that was replaced may not hear of that for a while, and would tell what is no longer so.
+//! Leadership confirmation, as in Raft's ReadIndex. A replaced leader may not learn of that for a while, and would serve stale data.
 //!
-//! It asks its followers in a new round. Who answers in its epoch had voted in no newer one by then; if most voters do, nobody else
-//! had been elected when it asked. No clocks are needed for that, and nothing is written.
+//! The leader queries its followers in a new round. A follower that responds in the leader's epoch had not voted in a newer one by then. If
+//! most voters respond, no other leader had been elected when the query was sent. This needs no clocks and no writes.
 
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::{LeaderEpoch, PartitionId};
@@ -14,7 +14,7 @@ use super::election::Head;
 use super::follower::{Asked, Follower};
 use super::message::Answer;
 
-/// Names a question whether this node leads a partition.
+/// Identifies a request to confirm that this node leads a partition.
 #[derive(Clone, Copy, Debug)]
 pub struct RollCall {
     partition: PartitionId,
@@ -22,21 +22,21 @@ pub struct RollCall {
     number: u64,
 }
 
-/// What has come of one.
+/// The status of a leadership confirmation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Attendance {
-    /// Too few have answered so far.
+    /// Too few voters have responded so far.
     Open,
-    /// When it was asked, nobody had committed anything that this node does not know.
+    /// When the request was made, nothing had been committed that this node does not know of.
     Leads,
-    /// Its epoch is over.
+    /// The leader's epoch has ended.
     LeadsNoLonger,
 }
 
-/// What one follower has to do with them. It is asked one at a time, which stands for all before it.
+/// A follower's confirmation state. It is sent one request at a time, which covers all earlier ones.
 #[derive(Debug, Default)]
 pub(super) struct Calls {
-    /// The number of the one that it owes an answer for, and the round in which it was asked.
+    /// The number of the request that it has yet to respond to, and the round in which that was sent.
     owed: Option<(u64, u32)>,
     answered: u64,
 }
@@ -48,7 +48,8 @@ impl Calls {
 }
 
 impl Follower {
-    /// It is asked with the next append, if it has not answered the `newest` call. Another round would void what is being read for it.
+    /// Queries the follower with the next append, unless it has responded to the `newest` request. Skipped while it catches up, because a
+    /// new round would invalidate its segment read.
     pub(super) fn call(&mut self, newest: u64) {
         if self.calls.answered < newest && !self.calls.is_owed() && self.lags.is_none() && !self.replaces {
             self.round = self.round.wrapping_add(1);
@@ -59,7 +60,7 @@ impl Follower {
 }
 
 impl Replicas {
-    /// Asks whether this node still leads a partition. None where it knows that it does not.
+    /// Starts confirming that this node still leads a partition. Returns `None` if it is known not to.
     pub fn call_roll(&mut self, partition: PartitionId) -> Option<RollCall> {
         let copy = self.copies.get_mut(&partition)?;
         let Role::Leader(leading) = &mut copy.role else { return None };
@@ -68,7 +69,7 @@ impl Replicas {
         Some(RollCall { partition, epoch: copy.epoch, number: leading.roll_calls })
     }
 
-    /// What has come of that so far.
+    /// Returns the current status of a leadership confirmation.
     pub fn attendance(&self, RollCall { partition, epoch, number }: RollCall, store: &Store) -> Attendance {
         let copy = self.copies.get(&partition).filter(|copy| copy.epoch == epoch);
         let Some((copy, log)) = copy.zip(store.partition(partition)) else {
@@ -80,7 +81,8 @@ impl Replicas {
             let is_it = |follower: &Follower| follower.id == **voter && follower.calls.answered >= number;
             **voter == copy.me || leading.followers.iter().any(is_it)
         };
-        // Copies on full disks of release 0.2.0 say nothing. Nobody commits without them, and consumers have to go on then.
+        // Replicas of release 0.2.0 do not respond while their disks are full. Nothing can be committed without them, and consumers must be
+        // able to continue.
         if voters.iter().filter(has_answered).count() * 2 > voters.len() || self.is_stuck(partition) {
             Attendance::Leads
         } else {
@@ -88,10 +90,10 @@ impl Replicas {
         }
     }
 
-    /// A copy has answered an append.
+    /// Counts a follower's append response towards leadership confirmation.
     pub(super) fn note_attendance(&mut self, (id, epoch, from): Head, round: u32, answer: Answer) {
         let Some(copy) = self.copies.get_mut(&id).filter(|copy| copy.epoch == epoch) else { return };
-        // One that is damaged may have forgotten a vote.
+        // A damaged replica does not count, because it may have forgotten a vote.
         if let (Role::Leader(leading), Answer::Durable(_) | Answer::Lacks(_)) = (&mut copy.role, answer)
             && let Some(Follower { calls, .. }) = leading.followers.iter_mut().find(|it| it.id == from)
             && let Some((number, _)) =

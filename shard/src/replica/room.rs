@@ -1,4 +1,4 @@
-//! Followers whose memory, log or disk has no room for what they are sent: they ask for the rest of it as soon as they have.
+//! Backpressure on followers whose memory, log or disk cannot take what they are sent. They request the rest as soon as they have capacity.
 
 use ringmain_wire::ids::PartitionId;
 
@@ -10,7 +10,7 @@ use super::following::note_marks;
 use super::message::{Answer, Append, Body, Message};
 
 impl Replicas {
-    /// A copy has taken what it was sent but for a batch of so many bytes, for which there is no room; or all of it.
+    /// Records the size of a batch that a replica could not append for lack of capacity, or `None` if it appended everything.
     pub(super) fn note_room(&mut self, id: PartitionId, lacking: Option<usize>) {
         match lacking {
             Some(bytes) => drop(self.without_room.insert(id, bytes)),
@@ -18,13 +18,14 @@ impl Replicas {
         }
     }
 
-    /// Whether the leader need not be told what is lacking here: it would send that again, and there is still no room.
+    /// Returns whether there is still no capacity. Reporting the missing entries would then only make the leader resend them.
     pub(super) fn waits_for_room(&self, id: PartitionId, store: &mut Store) -> bool {
         self.without_room.get(&id).is_some_and(|&bytes| !store.makes_room_for_copy(id, bytes))
     }
 
-    /// What a copy hears although it waits for room, because that may give it some: only what is committed is settled, and old records
-    /// go when their leader says so. Says whether that one has let go what is lacking here: it has to know, and this copy begins anew.
+    /// Applies the leader's offsets while waiting for capacity, because they may free some: only committed data is flushed, and old records
+    /// are deleted when the leader says so. Returns whether the leader has deleted the missing entries, in which case it must be notified
+    /// and this replica restarts.
     pub(super) fn hear_without_room(&self, id: PartitionId, append: &Append, store: &mut Store) -> bool {
         if let Some(Role::Follower(following)) = self.copies.get(&id).map(|copy| &copy.role) {
             note_marks(id, append, following.proven, store);
@@ -32,8 +33,8 @@ impl Replicas {
         store.partition(id).is_some_and(|partition| partition.end() < append.log_start)
     }
 
-    /// A copy that waits for room answers each round once, with what it has: its leader may want to know that it is followed. And what it
-    /// says when it has room counts only in the newest round.
+    /// Responds once per round while waiting for capacity. The leader may need to confirm that it is followed, and the later report of free
+    /// capacity only counts in the newest round.
     pub(super) fn answer_new_round(&mut self, id: PartitionId, round: u32, store: &Store) {
         if let Some(Role::Follower(following)) = self.copies.get_mut(&id).map(|copy| &mut copy.role)
             && round > following.round
@@ -43,7 +44,7 @@ impl Replicas {
         }
     }
 
-    /// Where there is room now, leaders are told what is lacking.
+    /// Reports the missing entries to the leaders of partitions that now have capacity.
     pub(super) fn tell_of_room(&mut self, store: &Store) {
         if self.without_room.is_empty() {
             return;

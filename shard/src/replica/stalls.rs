@@ -1,7 +1,7 @@
-//! A log that hangs: whoever leads and cannot write lets others lead, and follows them when its disk is back.
+//! Handles a stalled log. A leader that cannot write hands over to other replicas, and follows them once its disk recovers.
 //!
-//! A leader may step down at any time, and whoever is told to stand needs the votes of a majority for its log as ever. It only does
-//! not ask first, which disturbs nobody: a newer leader has at least the epoch that it stands for.
+//! A leader may step down at any time, and the chosen successor still needs a majority's votes for its log. It only skips the pre-vote,
+//! which is not disruptive because a newer leader has at least the epoch that it stands for.
 
 use core::cmp::Reverse;
 use core::time::Duration;
@@ -14,11 +14,12 @@ use crate::time::Mono;
 use super::Replicas;
 use super::copy::{Copy, Role};
 
-/// A write to the log that takes longer hangs. Busy disks take some hundredths of a second.
+/// A log write that takes longer counts as stalled. Busy disks take tens of milliseconds.
 const HANGS_AFTER: Duration = Duration::from_secs(1);
 
 impl Replicas {
-    /// Gives up what is led here while the log hangs. Followers hear this node all the time, so they would wait for it.
+    /// Resigns all leaderships while the log is stalled. Followers still receive this node's heartbeats, so they would otherwise wait for
+    /// it.
     pub(super) fn look_for_stall(&mut self, now: Mono, store: &mut Store) {
         let hangs = store.writes_since().is_some_and(|since| now.since(since) > HANGS_AFTER);
         let hung_before = core::mem::replace(&mut self.is_stalled, hangs);
@@ -26,7 +27,8 @@ impl Replicas {
             return;
         }
         if !hung_before {
-            // Others may still follow who led until its shard stood still, and stands again: it says at once that it cannot.
+            // Others may still follow a replica that led until its shard paused and is standing again. Notify them immediately that it
+            // cannot lead.
             let stands = |copy: &Copy| matches!(copy.role, Role::Canvassing { .. } | Role::Candidate { .. });
             let standing = self.copies.iter().filter(|(_, copy)| stands(copy));
             for id in standing.map(|(&id, _)| id).collect::<Vec<PartitionId>>() {
@@ -37,7 +39,7 @@ impl Replicas {
         for id in led.map(|(&id, _)| id).collect::<Vec<PartitionId>>() {
             let mut successors = self.successors(id, store);
             let Some(Role::Leader(leading)) = self.copies.get(&id).map(|copy| &copy.role) else { continue };
-            // What a majority has without this node is committed: the one that has most can win.
+            // Anything that a majority has without this node is committed, so the replica with the most data can win.
             successors.make_contiguous().sort_by_key(|copy| Reverse(leading.matched(*copy)));
             if !successors.is_empty() {
                 self.resign(now, id, successors, store);

@@ -1,6 +1,6 @@
-//! What people are told of copies: which of them are in sync, as `in_sync` has it, how much the others lack, and whether another node may
-//! be stopped. That takes more than copies in sync: all have to vote, and to have everything but what is under way. What a copy said
-//! before its node was connected anew counts for nothing here, because its disk may be another one by now.
+//! Replica status for operators: which replicas are in sync (as defined in `in_sync`), how far the others lag, and whether another node may
+//! be stopped. The latter requires more than being in sync: all replicas must be voters and lack only what is in flight. Responses from
+//! before a node reconnected do not count here, because its disk may have been replaced.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,84 +18,84 @@ use super::copy::{Copy, Role};
 use super::full_disk::SAID_WITHIN;
 use super::in_sync::{LAGS_AT_MOST, Pace};
 
-/// Between two looks.
+/// The interval between samples of follower progress.
 const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
-/// What a copy lacks is merely under way to it if it had everything within this time: of idle ones that is seen with each look.
+/// A replica that was caught up within this time only lacks what is in flight. For idle replicas each sample confirms this.
 const UNDER_WAY_WITHIN: Duration = LOOKED_AT_EVERY.saturating_mul(2);
 
-/// How one copy stands.
+/// The status of one replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CopyStatus {
     /// Its node.
     pub node: NodeId,
-    /// Whether it keeps up.
+    /// Whether it is in sync.
     pub is_in_sync: bool,
-    /// Records of the leader that it has not on stable storage; none before it has got as far as that one's epoch.
+    /// The number of the leader's records that it does not have on stable storage. `None` until it has reached the leader's epoch.
     pub lag: Option<u64>,
-    /// The same by what it has said last, also while it is being filled; none where it has said nothing.
+    /// The lag according to its last response, also while it is being filled. `None` if it has not responded.
     pub lacks: Option<u64>,
 }
 
-/// A node that lacks copies of partitions led elsewhere, or parts of them.
+/// A node whose replicas of partitions led elsewhere are missing or incomplete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeBehind {
     /// The node.
     pub node: NodeId,
-    /// Of how many partitions.
+    /// The number of affected partitions.
     pub partitions: u64,
-    /// What keeps it back.
+    /// The reason why it is behind.
     pub why: WhyBehind,
 }
 
-/// What keeps the copies of a node back, as far as it has said so.
+/// The reason why a node's replicas are behind, as far as it has reported one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WhyBehind {
-    /// Nothing is heard of it.
+    /// The node is unreachable.
     Gone,
-    /// Its disk has no room.
+    /// Its disk is full.
     DiskFull,
-    /// Its cluster has gone on without its data directory.
+    /// Its cluster has continued without its data directory.
     GivenUp,
-    /// Nothing: it takes some time.
+    /// Nothing is wrong. Replication is in progress.
     Copying,
 }
 
-/// The looks of one shard at the copies that it leads.
+/// The state of a shard's periodic sampling of its followers.
 #[derive(Debug, Default)]
 pub(super) struct Looks {
     last_at: Mono,
-    /// How often a copy was in sync at one of them, and not at the next.
+    /// How often a replica was in sync at one sample and not at the next.
     left_sync: u64,
 }
 
-/// What a follower has said to its leader since its node was connected.
+/// The progress that a follower has reported since its node connected.
 #[derive(Debug, Default)]
 pub(super) struct Said {
-    /// It has everything below.
+    /// It has everything below this offset.
     matched: Offset,
     pace: Pace,
 }
 
 impl Said {
-    /// It has everything below `matched`, of what ends at `end`.
+    /// Records that the follower has everything below `matched`, while the leader's log ends at `end`.
     pub(super) fn handle_matched(&mut self, now: Mono, matched: Offset, end: Offset) {
         self.matched = self.matched.max(matched);
         self.look(now, end);
     }
 
-    /// The leader's log ends at `end`.
+    /// Updates the lag for the leader's log end `end`.
     pub(super) fn look(&mut self, now: Mono, end: Offset) {
         self.pace.handle_matched(now, self.matched, end);
     }
 
-    /// Whether it lacks nothing but what is under way.
+    /// Returns whether the follower lacks nothing but what is in flight.
     pub(super) fn is_whole(&self, now: Mono, end: Offset) -> bool {
         !self.pace.lags(now, self.matched, end, UNDER_WAY_WITHIN)
     }
 }
 
 impl Replicas {
-    /// How the copies of a partition that is led here stand, this one among them; none where it is not.
+    /// Returns the status of all replicas of a partition led here, including this one. Empty if it is not led here.
     pub fn copies_of(&self, partition: &Partition) -> Vec<CopyStatus> {
         let id = partition.id();
         let Some(copy) = self.copies.get(&id) else { return Vec::new() };
@@ -108,7 +108,7 @@ impl Replicas {
             }
             let behind = |offset: Offset| (partition.end().get() - offset.get()).max(0).cast_unsigned();
             let lag = leading.matched(other).map(behind);
-            // What was deleted is not to be copied.
+            // Deleted records need not be replicated.
             let reached = leading.reached(other).map(|reached| reached.max(partition.log_start()));
             let lacks = lag.or(reached.map(behind));
             let is_in_sync = self.is_heard(other.node)
@@ -118,23 +118,23 @@ impl Replicas {
         copies.into_iter().map(status).collect()
     }
 
-    /// Whether a node has said something lately, whatever it was.
+    /// Returns whether any message was recently received from a node.
     pub fn is_heard(&self, node: NodeId) -> bool {
         self.heard.keys().any(|peer| peer.node == node)
     }
 
-    /// Partitions led here of which a copy may lack more than what is under way, or has no vote yet: another node that stops could leave
-    /// too few.
+    /// Returns the number of partitions led here with a replica that may lack more than what is in flight, or is not a voter yet. Stopping
+    /// another node could leave too few.
     pub fn under_replicated(&self, store: &Store) -> u64 {
         self.short_of_copies(store).count() as u64
     }
 
-    /// These copies.
+    /// Returns the partition and node of each replica that makes a partition under-replicated.
     pub fn lagging<'a>(&'a self, store: &'a Store) -> impl Iterator<Item = (PartitionId, NodeId)> {
         self.short_of_copies(store).flat_map(|(id, nodes)| nodes.into_iter().map(move |node| (id, node)))
     }
 
-    /// Their nodes.
+    /// Returns the nodes of the lagging replicas.
     pub fn behind(&self, store: &Store) -> Vec<NodeBehind> {
         let mut partitions: BTreeMap<NodeId, u64> = BTreeMap::new();
         for (_, node) in self.lagging(store) {
@@ -144,12 +144,12 @@ impl Replicas {
         behind.map(|(node, partitions)| NodeBehind { node, partitions, why: self.why_behind(node) }).collect()
     }
 
-    /// How often a copy of a partition led here has left the in-sync set since the start. Less than a second away may go unseen.
+    /// Returns how often a replica of a partition led here has left the in-sync set since startup. Absences under a second may be missed.
     pub const fn copies_left_sync(&self) -> u64 {
         self.looks.left_sync
     }
 
-    /// A peer says that its cluster has gone on without its data directory. It says so all the time while that is so.
+    /// Handles a peer's report that its cluster has continued without its data directory. The peer repeats it while that is so.
     pub fn handle_given_up(&mut self, now: Mono, peer: Peer) {
         if let Some(heard) = self.heard.get_mut(&peer) {
             heard.given_up_at = Some(now);
@@ -171,7 +171,8 @@ impl Replicas {
         }
     }
 
-    /// Of each partition led here that is not whole, the nodes whose copies are lacking; none where its leader does not know yet.
+    /// Returns each under-replicated partition led here with the nodes whose replicas are lacking. The list is empty if the leader does not
+    /// know yet.
     fn short_of_copies(&self, store: &Store) -> impl Iterator<Item = (PartitionId, Vec<NodeId>)> {
         let heard: BTreeSet<NodeId> = self.heard.keys().map(|peer| peer.node).collect();
         self.copies.iter().filter_map(move |(&id, copy)| {
@@ -180,7 +181,7 @@ impl Replicas {
             let is_moving = copy.mandate.is_moving();
             let leading = match &copy.role {
                 Role::Leader(leading) => leading,
-                // Who stands again to change the voters leads on.
+                // A leader that stands again to change the voters keeps leading.
                 Role::Candidate { voters: next, .. } => {
                     let is_short = !is_moving || copy.under_repair(voters).next().is_some();
                     return (next.is_some() && is_short).then(|| (id, Vec::new()));
@@ -205,8 +206,8 @@ impl Replicas {
         })
     }
 
-    /// Partitions led elsewhere of which the copy here may lack more than what is under way, or has no vote yet. `is_led` says whether
-    /// anybody is known to lead a partition.
+    /// Returns the number of partitions led elsewhere whose local replica may lack more than what is in flight, or is not a voter yet.
+    /// `is_led` says whether a partition has a known leader.
     pub fn catching_up(&self, store: &Store, is_led: impl Fn(PartitionId) -> bool) -> u64 {
         let is_behind = |&(&id, copy): &(&PartitionId, &Copy)| {
             let Some(partition) = store.partition(id) else { return false };
@@ -217,20 +218,20 @@ impl Replicas {
             }
             let following = match &copy.role {
                 Role::Follower(following) if following.leader.is_some() => following,
-                // Its leader has not said yet what there is.
+                // Its leader has not reported its progress yet.
                 Role::Follower(_) | Role::Canvassing { .. } => return is_led(id),
                 Role::Candidate { .. } | Role::Leader(_) => return false,
             };
             let lags =
                 |committed| following.pace.lags(self.looked_at, partition.end(), committed, UNDER_WAY_WITHIN);
             let lacks_vote = !voters.contains(&copy.me) && !copy.mandate.learners().contains(&copy.me);
-            // Who stood still goes by what its leaders said before.
+            // After a pause, what the leaders last reported is stale.
             self.has_just_woken() || lacks_vote || following.committed.is_none_or(lags)
         };
         self.copies.iter().filter(is_behind).count() as u64
     }
 
-    /// Looks once a second how far copies are: of those that lack nothing nobody says so.
+    /// Samples follower progress once per second, because caught-up followers send no responses.
     pub(super) fn look_for_paces(&mut self, now: Mono, store: &Store) {
         if now < self.looks.last_at + LOOKED_AT_EVERY {
             return;
@@ -244,7 +245,7 @@ impl Replicas {
                     let keeps_up = |matched| !follower.pace.lags(now, matched, partition.end(), LAGS_AT_MOST);
                     let is_heard = self.heard.keys().any(|peer| peer.node == follower.id.node);
                     let is_in_sync = is_heard && follower.matched.is_some_and(keeps_up);
-                    // Nobody misses a copy that is being filled, or one that was moved away.
+                    // Replicas that are being filled or were moved away do not count.
                     let votes = voters.contains(&follower.id);
                     self.looks.left_sync += u64::from(votes && follower.was_in_sync && !is_in_sync);
                     follower.was_in_sync = votes && is_in_sync;

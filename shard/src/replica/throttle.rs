@@ -1,4 +1,4 @@
-//! A ceiling for what a shard sends to copies that are filled for a move, old records and new ones alike. It never holds back voters,
+//! Limits the rate at which a shard sends old and new records to replicas that are being filled for a move. It never throttles voters,
 //! which producers may wait for, or replicas that make up for a replaced disk.
 
 use core::time::Duration;
@@ -8,27 +8,27 @@ use crate::time::Mono;
 use super::Replicas;
 use super::message::{Body, Entry};
 
-/// What was not used for so long can still be: leaders look at copies that wait only so often.
+/// The burst allowance. Unused budget stays available for this long, because leaders check waiting replicas only periodically.
 const SAVED_AT_MOST: Duration = Duration::from_millis(200);
 
-/// Of one shard.
+/// The move throttle of one shard.
 #[derive(Debug, Default)]
 pub(super) struct Throttle {
-    /// In bytes a second; none where there is no ceiling.
+    /// The limit in bytes per second, or `None` if there is none.
     rate: Option<u64>,
-    /// What was sent is paid for then.
+    /// The time at which the throttle allows the next send.
     free_at: Mono,
-    /// Bytes that were sent since the start.
+    /// The bytes sent since startup.
     sent: u64,
 }
 
 impl Throttle {
-    /// Whether more may be sent.
+    /// Returns whether more may be sent.
     pub(super) fn is_free(&self, now: Mono) -> bool {
         self.rate.is_none() || now >= self.free_at
     }
 
-    /// This is being sent.
+    /// Charges the throttle for a message that is being sent.
     pub(super) fn spend(&mut self, now: Mono, body: &Body) {
         let Body::Append(append) = body else { return };
         let bytes_of = |entry: &Entry| if let Entry::Batch(batch) = entry { batch.len() as u64 } else { 0 };
@@ -42,7 +42,7 @@ impl Throttle {
 
     fn set_rate(&mut self, now: Mono, rate: Option<u64>) {
         let rate = rate.map(|rate| rate.max(1));
-        // What is still to be paid for is so at the new rate: a low one must not outlast itself.
+        // Rescale the outstanding debt to the new rate, so that a low rate has no effect after it is changed.
         self.free_at = match (self.rate, rate) {
             (Some(before), Some(rate)) if self.free_at > now => {
                 let owed_ns = self.free_at.since(now).as_nanos() * u128::from(before) / u128::from(rate);
@@ -56,12 +56,12 @@ impl Throttle {
 }
 
 impl Replicas {
-    /// Copies that are filled for a move get no more than so many bytes a second from this shard, all together.
+    /// Limits the total bytes per second that this shard sends to replicas being filled for a move.
     pub fn set_throttle(&mut self, now: Mono, bytes_per_second: Option<u64>) {
         self.throttle.set_rate(now, bytes_per_second);
     }
 
-    /// Bytes of batches that such copies were sent since the start.
+    /// Returns the batch bytes sent since startup to replicas being filled for a move.
     pub fn moved_bytes(&self) -> u64 {
         self.throttle.sent
     }

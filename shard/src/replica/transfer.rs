@@ -1,8 +1,8 @@
-//! Leadership that is given up on purpose: the leader lets another copy stand at once, and nobody waits for silence.
+//! Leadership transfer: the leader has another replica stand immediately, so that nobody waits for a silence timeout.
 //!
-//! It takes no more records, waits until a follower has all that it has, steps down, and tells that one. Whoever could not stand
-//! or win is followed by the next. So it goes where a node is about to stop, and where
-//! another copy is to lead (`balance`); who cannot write waits for nobody (`stalls`).
+//! The leader stops accepting records, waits until a follower has caught up, steps down, and notifies that follower. If it cannot stand or
+//! win, the next one is tried. This is used when a node is about to stop and when another replica should lead (`balance`). A leader that
+//! cannot write does not wait (`stalls`).
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -19,47 +19,48 @@ use super::copy::Role;
 use super::election::Head;
 use super::message::{Body, Message};
 
-/// So long a leader that is to go waits for a copy that has everything.
+/// How long a departing leader waits for a replica to catch up.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_millis(500);
-/// So long a copy that was told to stand has until the next one is.
+/// How long a successor has to win before the next one is notified.
 const ELECTED_WITHIN: Duration = Duration::from_millis(300);
 
-/// A leader that is about to step down.
+/// A pending leadership transfer.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Transfer {
-    /// The copy that is to lead; any that can if none is named.
+    /// The target replica, or `None` for any that can lead.
     to: Option<ReplicaId>,
-    /// Not later.
+    /// The deadline for the target to catch up.
     until: Mono,
 }
 
-/// Copies that are to take the place of one that has stepped down, the next first.
+/// The candidates to succeed a leader that has stepped down, in order.
 #[derive(Clone, Debug)]
 pub(super) struct Succession {
-    /// In which that one led. Who knows of a newer one does not stand: somebody who was told before may have its vote, or lead.
+    /// The epoch of that leader. A replica that knows a newer one does not stand, because an earlier candidate may have its vote or already
+    /// lead.
     epoch: LeaderEpoch,
     copies: VecDeque<ReplicaId>,
-    /// When the next one is told, if nobody leads by then.
+    /// When the next candidate is notified if there is still no leader.
     again_at: Mono,
 }
 
 impl Replicas {
-    /// This node is about to stop: it lets others lead what it leads, and leads nothing any more. See [`has_left`](Self::has_left).
+    /// Starts a graceful shutdown: transfers all leaderships of this node and takes no new ones. See [`has_left`](Self::has_left).
     pub fn leave(&mut self, now: Mono, store: &mut Store) {
         self.is_leaving = true;
-        // Others also follow who stands again, to change the voters or after a pause.
+        // Include leaders that are standing again, to change the voters or after a pause, because others still follow them.
         let is_led = |id: &PartitionId| store.partition(*id).is_some_and(Partition::is_led_here);
         for id in self.copies.keys().copied().filter(is_led).collect::<Vec<_>>() {
             self.transfer(now, id, None, store);
         }
     }
 
-    /// Whether others lead all that this node led when it was to leave, as far as there are any who can.
+    /// Returns whether all leaderships have been handed over, as far as other replicas can take them.
     pub fn has_left(&self) -> bool {
         self.transfers.is_empty() && self.successions.is_empty()
     }
 
-    /// Lets another copy lead a partition that is led here: `to`, or any that has everything.
+    /// Transfers the leadership of a partition to `to`, or to any replica that is caught up.
     pub(super) fn transfer(&mut self, now: Mono, id: PartitionId, to: Option<ReplicaId>, store: &mut Store) {
         let is_led = store.partition(id).is_some_and(Partition::is_led_here);
         if self.successors(id, store).is_empty() || !is_led {
@@ -70,12 +71,12 @@ impl Replicas {
         self.go_on_transferring(now, id, store);
     }
 
-    /// Steps down if a copy has everything by now, or if it has taken too long.
+    /// Advances a transfer: steps down if a replica has caught up, or handles the timeout.
     pub(super) fn go_on_transferring(&mut self, now: Mono, id: PartitionId, store: &mut Store) {
         let Some(&Transfer { to, until }) = self.transfers.get(&id) else { return };
         let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { return };
         let Role::Leader(leading) = &copy.role else {
-            // It stands again: when it is elected, this begins anew. If it is not, it has said so to those who may follow it.
+            // It is standing again. If it is elected, the transfer restarts. If not, it has already notified those that may follow it.
             if !partition.is_led_here() {
                 self.transfers.remove(&id);
             }
@@ -92,7 +93,7 @@ impl Replicas {
         } else if now < until {
             return;
         } else if self.is_leaving {
-            // The one that has most can win most likely; what nobody else has was acknowledged to nobody.
+            // The replica with the most data is the most likely to win. Records that no other replica has were never acknowledged.
             successors.make_contiguous().sort_by_key(|copy| core::cmp::Reverse(leading.matched(*copy)));
         } else {
             self.transfers.remove(&id);
@@ -101,7 +102,7 @@ impl Replicas {
         self.resign(now, id, successors, store);
     }
 
-    /// Leads no longer, and lets one of these stand.
+    /// Steps down and asks one of the given replicas to stand.
     pub(super) fn resign(
         &mut self,
         now: Mono,
@@ -111,14 +112,14 @@ impl Replicas {
     ) {
         self.step_down(now, id, store);
         if let Some(epoch) = self.epoch(id).filter(|_| !copies.is_empty()) {
-            // Not in the way of the one that is told.
+            // Delay this replica's own election, so that it does not compete with the successor.
             self.arm(id, now + 2 * ELECTED_WITHIN);
             self.successions.insert(id, Succession { epoch, copies, again_at: now });
             self.tell_successor(now, id);
         }
     }
 
-    /// Transfers that take too long, and successors that did not win.
+    /// Handles transfers that have timed out and successors that did not win.
     pub(super) fn look_for_successors(&mut self, now: Mono, store: &mut Store) {
         for id in self.transfers.keys().copied().collect::<Vec<_>>() {
             self.go_on_transferring(now, id, store);
@@ -146,7 +147,7 @@ impl Replicas {
         self.outbox.send(successor.node, message);
     }
 
-    /// The leader steps down, and this copy is to stand at once.
+    /// Handles a departing leader's request that this replica stand immediately.
     pub(super) fn handle_timeout_now(&mut self, now: Mono, (id, epoch, leader): Head, store: &mut Store) {
         let Some(copy) = self.copies.get(&id) else { return };
         if !self.can_lead(id, store) || self.unsound.contains(&id) {
@@ -161,9 +162,10 @@ impl Replicas {
         }
     }
 
-    /// A copy does not want to lead.
+    /// Handles a replica's refusal to lead.
     pub(super) fn handle_declined(&mut self, now: Mono, id: PartitionId, by: ReplicaId) {
-        // It may be able to soon, and is asked again: this copy cannot lead, and who hears it does not stand by itself.
+        // Keep asking it, since it may be able to lead soon. This replica cannot lead, and those that still hear from it do not stand on
+        // their own.
         if self.is_stalled {
             return;
         }
@@ -177,7 +179,7 @@ impl Replicas {
         }
     }
 
-    /// The other voters of a partition that are there, those that are to lead after this copy first.
+    /// Returns the other reachable voters of a partition, in order of succession.
     pub(super) fn successors(&self, id: PartitionId, store: &Store) -> VecDeque<ReplicaId> {
         let mut others = succession(id, &self.voters(id, store), self.node);
         others.retain(|voter| self.is_heard(voter.node));
@@ -185,12 +187,13 @@ impl Replicas {
     }
 }
 
-/// Who leads a partition after `lost`, in order. Every copy comes to the same, and what one node has led falls to all others alike.
+/// Returns the order of succession after `lost`. Every replica computes the same order, and one node's leaderships are spread evenly over
+/// the others.
 pub(super) fn succession(id: PartitionId, Voters(voters): &Voters, lost: NodeId) -> VecDeque<ReplicaId> {
     let place = voters.iter().position(|voter| voter.node == lost).unwrap_or(0);
     let behind = voters[place..].iter().chain(&voters[..place]);
     let mut others: VecDeque<ReplicaId> = behind.copied().filter(|voter| voter.node != lost).collect();
-    // Leaders go round the nodes from one partition to the next, so the same node leads every so many partitions.
+    // Leaders are assigned round-robin by partition index, so the same node leads every n-th partition.
     let round = id.index.get() as usize / voters.len().max(1);
     let first = round.checked_rem(others.len()).unwrap_or(0);
     others.rotate_left(first);

@@ -1,4 +1,4 @@
-//! One turn after another, and when to sleep in between.
+//! Runs the iterations of the event loop and decides when to sleep between them.
 
 use core::time::Duration;
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -24,42 +24,42 @@ use crate::host::Host;
 use crate::mailbox::Mailbox;
 use crate::time::{Mono, Now};
 
-/// Completions handled before the host may finish a turn.
+/// The maximum number of completions handled before the host may finish an iteration.
 const COMPLETIONS_PER_TURN_MAX: usize = 256;
-/// Once handling them has taken so long, the others wait for the next turn: what is answered already goes out before that.
+/// The time budget for handling completions. The rest wait for the next iteration, so that finished responses are sent first.
 const COMPLETIONS_TIME_MAX: Duration = Duration::from_micros(500);
-/// How often what others wait for leaves before the host may finish a turn.
+/// How many times latency-critical work is submitted before the host may finish an iteration.
 const AWAITED_PER_TURN_MAX: usize = 4;
-/// Messages from other shards handled before the host may finish a turn.
+/// The maximum number of cross-shard messages handled before the host may finish an iteration.
 const MAIL_PER_TURN_MAX: usize = 256;
 
-/// Carries one host's effects out. Owned by the shard's thread.
+/// The event loop that executes one host's effects. Owned by the shard's thread.
 pub(super) struct Carrier<H: Host, N: Engine> {
     pub(super) host: H,
-    /// Asked for and not yet started.
+    /// Effects that were requested but not yet started.
     pub(super) effects: Effects<H::Mail>,
-    /// Before the tables of descriptors, so that it is dropped before they are.
+    /// Declared before the descriptor tables, so that it is dropped before them.
     pub(super) engine: N,
     pub(super) listeners: Listeners,
     pub(super) connections: Connections,
-    /// Those that are not there yet.
+    /// Outgoing connections that are not established yet.
     pub(super) dials: Dials,
     pub(super) resolver: Resolver,
     pub(super) computations: Computations,
     pub(super) files: Files,
     pub(super) mailbox: Mailbox<H::Mail>,
-    /// What wakes the others, by shard.
+    /// The descriptors for waking other shards, indexed by shard.
     wakes: Vec<Arc<OwnedFd>>,
     pub(super) doorbell: Doorbell,
     pub(super) background: Option<Background>,
-    /// The host knows that it is to shut down.
+    /// Whether the shutdown event has been delivered to the host.
     pub(super) shutdown_told: bool,
     pub(super) linger: Duration,
     spin: Duration,
     pub(super) now: Now,
-    /// When something last happened, for spinning.
+    /// The time of the last event, for spinning.
     active: Mono,
-    /// The end of the last turn, unless the loop has run out of work since.
+    /// The end of the last iteration, unless the loop has run out of work since.
     working_since: Option<Mono>,
     pub(super) stopping: Option<StopReason>,
 }
@@ -103,7 +103,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         }
     }
 
-    /// Until the host stops it.
+    /// Runs until the host stops the loop.
     pub(super) fn run(mut self) -> Result<Ended, RingError> {
         self.hear_doorbell();
         loop {
@@ -140,8 +140,8 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         Ok(())
     }
 
-    /// What others wait for leaves before the host deals with the rest of the turn, which takes longer than that. Most sends are out
-    /// at once, and more may have come meanwhile: that belongs to the same turn.
+    /// Submits latency-critical work before the host handles the slower rest of the iteration. Most sends complete immediately, and more
+    /// may have arrived in the meantime. Those completions are handled in the same iteration.
     fn let_awaited_go(&mut self) -> Result<(), RingError> {
         for _ in 0..AWAITED_PER_TURN_MAX {
             self.now.mono = clock::monotonic();
@@ -156,8 +156,8 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         Ok(())
     }
 
-    /// First of all, so that the host asks nothing of a connection that it was told is gone, and whatever it asked
-    /// before has been taken in. That includes what it asks of one of them when it hears of another.
+    /// Delivers `Closed` events. This comes first, so that the host requests nothing on a connection reported as closed, and all its
+    /// earlier effects have been started. That includes effects on one of these connections in response to another's event.
     fn deliver_closed(&mut self) -> usize {
         let mut count = 0;
         while let Some((connection, unsent)) = self.connections.poll_closed() {
@@ -203,13 +203,13 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         self.engine.start(Operation::Hear { doorbell: self.doorbell.as_raw_fd(), count: Box::new(0) });
     }
 
-    /// Submits what was started, and returns when there is something to do.
+    /// Submits the started operations, and returns when there is work.
     fn wait(&mut self) -> Result<(), RingError> {
         if self.has_work() {
             return self.engine.submit();
         }
-        // Others wait for what is sent, so it leaves before anybody is asked how long to sleep. Most sends are out at once, and
-        // then there is something to do.
+        // Sends are latency-critical, so submit them before computing the sleep deadline. Most complete immediately, and then there is
+        // work.
         if self.engine.has_sends() {
             self.engine.submit_and_wait(Some(Duration::ZERO))?;
             if self.has_work() {
@@ -234,12 +234,12 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         outcome
     }
 
-    /// Whether the next turn has something to deal with.
+    /// Returns whether the next iteration has anything to handle.
     fn has_work(&mut self) -> bool {
         self.connections.any_closed() || self.mailbox.has_mail() || self.engine.has_completions()
     }
 
-    /// When a turn is due even if nothing happens.
+    /// Returns when an iteration is due even without events.
     fn deadline(&mut self) -> Option<Mono> {
         let deadlines = [
             self.host.deadline(),
@@ -250,11 +250,11 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         deadlines.into_iter().flatten().min()
     }
 
-    /// Polls without sleeping for as long as the last event is recent. Whether a turn is due.
+    /// Polls without sleeping while the last event is recent. Returns whether an iteration is due.
     fn spin_until(&mut self, deadline: Option<Mono>) -> Result<bool, RingError> {
         let end = self.active + self.spin;
         loop {
-            // Enters only if something was started or the kernel says that completions wait to be run.
+            // Enters the kernel only if operations were started or it has signalled pending completions.
             self.engine.submit()?;
             if self.engine.has_completions() || self.mailbox.has_mail() {
                 return Ok(true);

@@ -1,4 +1,4 @@
-//! The one place where a shard reads the time.
+//! The only place where a shard reads the time.
 #![expect(unsafe_code, reason = "clock_gettime: the standard library hides the monotonic clock's value")]
 
 use ringmain_wire::ids::TimestampMs;
@@ -7,14 +7,14 @@ use crate::time::{Mono, Now};
 
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
-/// Both clocks.
+/// Reads both clocks.
 pub(super) fn now() -> Now {
     let wall = read(libc::CLOCK_REALTIME);
     let wall_ms = wall.tv_sec * 1_000 + wall.tv_nsec / 1_000_000;
     Now { mono: monotonic(), wall: TimestampMs(wall_ms) }
 }
 
-/// The clock that never goes back; the same for all threads of the machine.
+/// Reads the monotonic clock, which is the same for all threads of the machine.
 pub(crate) fn monotonic() -> Mono {
     let time = read(libc::CLOCK_MONOTONIC);
     let seconds = u64::try_from(time.tv_sec).expect("the monotonic clock starts at boot");

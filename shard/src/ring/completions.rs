@@ -1,4 +1,4 @@
-//! Completions become events.
+//! Converts completions to events.
 #![expect(unsafe_code, reason = "taking over what the kernel made: bytes in buffers, and descriptors")]
 
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
@@ -25,7 +25,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         let Completion { token, result, buffer, emptied } = completion;
         let id = match token {
             Token::Operation(id) => id,
-            // The mail that it announces is looked at in every turn.
+            // Nothing to do: the mailbox is checked in every iteration.
             Token::Woken | Token::CancelFailed => return,
             Token::WakeFailed(shard) => return self.wake_failed(shard, result),
         };
@@ -47,7 +47,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         }
     }
 
-    /// A request about files has ended.
+    /// Handles the completion of a file operation.
     fn called(&mut self, token: FileToken, call: FileCall, result: Result<usize, i32>) {
         match call {
             FileCall::Open { file, .. } => {
@@ -106,7 +106,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         self.engine.start(Operation::File { token, call });
     }
 
-    /// The time is read for every event: logic learns from it how long the one before has taken.
+    /// Delivers an event to the host. The clock is read for every event, so that logic can tell how long the previous one took.
     pub(super) fn event(&mut self, event: Event<'_, H::Mail>) {
         self.now.mono = clock::monotonic();
         self.host.handle(self.now, event, &mut self.effects);
@@ -138,7 +138,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
                     None => self.engine.counters().connections_refused += 1,
                 }
             }
-            // This client is gone; the next one may be there.
+            // This client is gone, but another may be waiting.
             Err(libc::ECONNABORTED | libc::EINTR) => {}
             Err(errno) => {
                 self.engine.counters().accept_pauses += 1;
@@ -177,7 +177,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
                 Err(_) => self.fail(id),
             }
         }
-        // However it ended, and whoever it was for: a buffer that was picked goes back.
+        // Always return a selected buffer, whatever the outcome and the connection's state.
         if let Some(buffer) = buffer {
             self.engine.give_back(buffer);
         }
@@ -203,7 +203,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         self.connections.settle(id);
     }
 
-    /// No receive is under way any more. Whether its outcome matters to anybody.
+    /// Marks the receive as completed. Returns whether its outcome should be delivered.
     fn receive_ended(&mut self, id: ConnectionId, emptied: bool) -> bool {
         let connection = self.connections.get(id);
         connection.receive = Receive::Idle;
@@ -228,14 +228,14 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         self.connections.settle(id);
     }
 
-    /// The rest of a send that was cut short.
+    /// Sends the rest of a partial send.
     fn send_on(&mut self, id: ConnectionId, outgoing: Outgoing) {
         let connection = self.connections.get(id);
         let socket = connection.as_raw_fd();
         connection.send = Some(self.engine.start(Operation::Send { connection: id, socket, outgoing }));
     }
 
-    /// The peer or the network has ended a connection.
+    /// Marks a connection as ended by the peer or the network, and shuts it down.
     fn fail(&mut self, id: ConnectionId) {
         let connection = self.connections.get(id);
         if connection.phase == Phase::Open {
@@ -262,7 +262,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         self.hear_doorbell();
     }
 
-    /// A shard that has ended needs no waking; any other must be woken, or its mail lies there for good.
+    /// Handles a failed wake-up. A shard that has exited needs none. Any other must be woken, or its mail would never be handled.
     fn wake_failed(&mut self, shard: ShardId, result: Result<usize, i32>) {
         match result {
             Ok(_) | Err(libc::EOWNERDEAD | libc::EBADFD | libc::ECANCELED) => {}
@@ -279,7 +279,7 @@ const fn party(protocol: Listener) -> Party {
     }
 }
 
-/// What came of a step that may have been taken before: `already` is the error that says so.
+/// Treats the error `already`, which means that the step was already done, as success.
 fn unless(already: i32, result: Result<usize, i32>) -> Result<(), i32> {
     match result {
         Err(errno) if errno != already => Err(errno),
@@ -287,14 +287,14 @@ fn unless(already: i32, result: Result<usize, i32>) -> Result<(), i32> {
     }
 }
 
-/// Takes over a descriptor that a completion gave.
+/// Takes ownership of a descriptor returned by a completion.
 pub(super) fn adopt(descriptor: usize) -> OwnedFd {
     let descriptor = i32::try_from(descriptor).expect("a completion's result has 31 bits");
-    // SAFETY: an accept or open that succeeded made this descriptor for us, and each completion is taken once.
+    // SAFETY: a successful accept or open created this descriptor for us, and each completion is processed once.
     unsafe { OwnedFd::from_raw_fd(descriptor) }
 }
 
-/// The addresses of a connection; none of one that has gone already.
+/// Returns the addresses of a connection, or `None` if it is already gone.
 fn ends(socket: &OwnedFd) -> Option<Ends> {
     let socket = SockRef::from(socket);
     let local = socket.local_addr().ok()?.as_socket()?;
@@ -302,12 +302,12 @@ fn ends(socket: &OwnedFd) -> Option<Ends> {
     Some(Ends { local, remote })
 }
 
-/// `buffer` with the `count` bytes that the kernel has put behind its contents.
+/// Extends `buffer` by the `count` bytes that the kernel has written after its contents.
 fn filled(mut buffer: BytesMut, count: usize) -> BytesMut {
     let length = buffer.len() + count;
     assert!(length <= buffer.capacity(), "the kernel writes within the spare capacity that it was given");
-    // SAFETY: within capacity, as asserted; a completion with `count` says that the kernel has written as many bytes
-    // from the start of the spare capacity, which is where the operation pointed it.
+    // SAFETY: the length is within capacity, as asserted. A completion with `count` means that the kernel has written that many bytes from
+    // the start of the spare capacity, which is where the operation pointed it.
     unsafe { buffer.set_len(length) };
     buffer
 }

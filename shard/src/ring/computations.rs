@@ -1,4 +1,4 @@
-//! Threads that compute beside the loop, and give way to it where both want the same core.
+//! Threads that run computations off the event loop, at a lower priority than it.
 
 use std::io;
 use std::sync::Arc;
@@ -12,43 +12,42 @@ use super::doorbell::Doorbell;
 use super::work_queue::WorkQueue;
 use crate::computation::{COMPUTATIONS_MAX, Computation, ComputationToken, Outcome, Uncomputed};
 
-/// Threads of a shard; they start when there is something to compute.
+/// The maximum number of threads per shard. They are started on demand.
 const THREADS_MAX: usize = 2;
-/// A shard's thread gets three times as much of a core (`sched(7)`): clients that are served come before those that arrive, which
-/// get on all the same.
+/// Gives a shard's thread three times the CPU weight (`sched(7)`). Established clients come before new ones, which still make progress.
 const NICE: i32 = 5;
 
-/// What is being computed for a shard.
+/// The computation thread pool of a shard.
 #[derive(Debug)]
 pub(super) struct Computations {
     doorbell: Doorbell,
     queue: Arc<WorkQueue<(ComputationToken, Computation)>>,
     threads: Vec<JoinHandle<()>>,
-    /// Where they may run; anywhere the loop may if this is not known.
+    /// The cores that the threads may run on. If unknown, they inherit the event loop's affinity.
     cores: Option<CpuSet>,
     under_way: usize,
     results: Receiver<Computed>,
-    /// For the next thread.
+    /// Cloned for each new thread.
     sender: Sender<Computed>,
 }
 
-/// What came of a computation.
+/// A computation's token and result.
 pub(super) type Computed = (ComputationToken, Result<Outcome, Uncomputed>);
 
 impl Computations {
-    /// Results will ring `doorbell`.
+    /// Creates a pool whose results ring `doorbell`.
     pub(super) fn ringing(doorbell: Doorbell) -> Self {
         let (sender, results) = channel();
         let queue = Arc::default();
         Self { doorbell, queue, threads: Vec::new(), cores: None, under_way: 0, results, sender }
     }
 
-    /// Lets threads that will start run on any of `cores`, so that none has to wait for the loop's.
+    /// Lets new threads run on any of `cores`, so that they need not wait for the event loop's core.
     pub(super) fn set_cores(&mut self, cores: Option<CpuSet>) {
         self.cores = cores;
     }
 
-    /// Has something computed; [`poll`](Self::poll) gives what comes of it.
+    /// Queues a computation. [`poll`](Self::poll) returns its result.
     pub(super) fn start(
         &mut self,
         token: ComputationToken,
@@ -62,13 +61,13 @@ impl Computations {
         }
         self.under_way += 1;
         if self.queue.push((token, computation)) && self.threads.len() < THREADS_MAX {
-            // Where no further thread can be had, those that there are get it done.
+            // If no further thread can be started, the existing ones do the work.
             let _ = self.grow();
         }
         Ok(())
     }
 
-    /// The next that has ended.
+    /// Returns the next completed computation.
     pub(super) fn poll(&mut self) -> Option<Computed> {
         let computed = self.results.try_recv().ok()?;
         self.under_way -= 1;
@@ -79,9 +78,9 @@ impl Computations {
         let (queue, cores) = (Arc::clone(&self.queue), self.cores);
         let (sender, doorbell) = (self.sender.clone(), self.doorbell.clone());
         let work = move || {
-            // Where either is refused, it runs as the loop does.
+            // If either call fails, the thread keeps the event loop's setting.
             let _ = cores.map(|cores| sched_setaffinity(None, &cores));
-            // On Linux this concerns the calling thread alone.
+            // On Linux this affects only the calling thread.
             let _ = setpriority_process(None, NICE);
             while let Some((token, computation)) = queue.next() {
                 if sender.send((token, computation.carry_out())).is_ok() {
@@ -95,11 +94,11 @@ impl Computations {
 }
 
 impl Drop for Computations {
-    /// What nobody has begun is not computed any more.
+    /// Discards the computations that have not started.
     fn drop(&mut self) {
         self.queue.close();
         for thread in self.threads.drain(..) {
-            // Its panics have been told as results.
+            // Panics have already been reported as results.
             let _ = thread.join();
         }
     }

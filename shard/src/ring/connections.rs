@@ -1,4 +1,4 @@
-//! The table of connections: what is under way on each, and how each comes to its end.
+//! The connection table, which tracks each connection's in-flight operations and its shutdown.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -10,27 +10,27 @@ use super::tokens::OperationId;
 use crate::event::ConnectionId;
 use crate::time::Mono;
 
-/// How far a connection is in its life.
+/// The lifecycle phase of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// Bytes go both ways.
+    /// Data flows in both directions.
     Open,
-    /// Logic has asked for its end.
+    /// Logic has requested that it be closed.
     Closing,
-    /// The peer or the network has ended it. Logic does not know yet and may still ask for things, in vain.
+    /// The peer or the network has ended it. Logic does not know yet, and its further effects are ignored.
     Failed,
 }
 
-/// Whose connections are counted together, so that neither keeps the other out.
+/// The class of a connection. Each class has its own limit, so that neither crowds out the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Party {
-    /// Those that clients have made.
+    /// Connections from clients.
     Client,
-    /// Those between nodes, whoever made them.
+    /// Connections between nodes, in either direction.
     Peer,
 }
 
-/// A connection and the operations under way on it.
+/// A connection and its in-flight operations.
 #[derive(Debug)]
 pub(super) struct Connection {
     socket: OwnedFd,
@@ -38,34 +38,34 @@ pub(super) struct Connection {
     pub(super) phase: Phase,
     pub(super) receive: Receive,
     pub(super) send: Option<OperationId>,
-    /// The last receive left nothing behind: the next one waits before it looks.
+    /// The last receive drained the socket, so the next one waits for readiness before it reads.
     pub(super) receive_emptied: bool,
-    /// Segments that will not get out.
+    /// Segments that will never be sent.
     pub(super) unsent: Vec<Bytes>,
-    /// In the queue of those whose `Closed` is due.
+    /// Whether it is queued for its `Closed` event.
     ended: bool,
 }
 
-/// Whether a receive was asked for, and where it stands.
+/// The state of a connection's receive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Receive {
-    /// None is wanted.
+    /// No receive is requested.
     Idle,
-    /// The kernel has it.
+    /// The receive is in flight in the kernel.
     UnderWay(OperationId),
-    /// All buffers were filled at that moment; it is started again when some are back.
+    /// No buffer was free. The receive is restarted when buffers are returned.
     Starved,
 }
 
 impl Connection {
-    /// Whether nothing is under way any more on a connection that came to its end.
+    /// Returns whether the connection has ended and has no operations in flight.
     fn is_quiet(&self) -> bool {
         self.phase != Phase::Open && self.send.is_none() && !matches!(self.receive, Receive::UnderWay(_))
     }
 
-    /// Makes what is under way end by itself: both directions are shut.
+    /// Shuts down both directions, which makes in-flight operations complete.
     pub(super) fn shut(&self) {
-        // A peer that is gone already makes this fail, and everything under way ends in the same way.
+        // This fails if the peer is already gone, in which case in-flight operations complete anyway.
         let _ = rustix::net::shutdown(&self.socket, rustix::net::Shutdown::Both);
     }
 }
@@ -76,7 +76,7 @@ impl AsRawFd for Connection {
     }
 }
 
-/// All connections of a shard, by slot. Their number is bounded.
+/// All connections of a shard, indexed by slot. Their number is bounded.
 #[derive(Debug)]
 pub(super) struct Connections {
     slots: Vec<Slot>,
@@ -84,15 +84,15 @@ pub(super) struct Connections {
     clients: Count,
     peers: Count,
     linger: Duration,
-    /// Those whose receive found no buffer, and which may have ended since.
+    /// Connections whose receive found no buffer. They may have ended since.
     starved: Vec<ConnectionId>,
-    /// Those that are cut at a time unless their send is out by then, oldest first; they may have ended since.
+    /// Closing connections with the deadline for their last send, oldest first. They may have ended since.
     lingering: VecDeque<(Mono, ConnectionId)>,
-    /// Those whose `Closed` is due, oldest first.
+    /// Connections whose `Closed` event is due, oldest first.
     ended: VecDeque<ConnectionId>,
 }
 
-/// How many there are, and may be.
+/// The current and maximum number of connections.
 #[derive(Debug)]
 struct Count {
     now: usize,
@@ -106,7 +106,7 @@ struct Slot {
 }
 
 impl Connections {
-    /// For at most so many connections, which may take `linger` to send what they were given before their end.
+    /// Creates a table with these limits. A closing connection may take `linger` to send its pending data.
     pub(super) const fn at_most(clients_max: usize, peers_max: usize, linger: Duration) -> Self {
         Self {
             slots: Vec::new(),
@@ -120,7 +120,7 @@ impl Connections {
         }
     }
 
-    /// Takes in a socket, and names it; `None` closes it, because there are as many as there may be.
+    /// Adds a socket and returns its id. At the limit, closes it and returns `None`.
     pub(super) fn insert(&mut self, socket: OwnedFd, party: Party) -> Option<ConnectionId> {
         let count = self.count(party);
         if count.now == count.max {
@@ -152,27 +152,27 @@ impl Connections {
         }
     }
 
-    /// The connection `id`, unless it is gone.
+    /// Returns the connection `id`, unless it is gone.
     pub(super) fn find(&mut self, id: ConnectionId) -> Option<&mut Connection> {
         let place = self.slots.get_mut(id.slot as usize)?;
         if place.generation == id.generation { place.connection.as_mut() } else { None }
     }
 
-    /// The connection `id`.
+    /// Returns the connection `id`.
     ///
     /// # Panics
-    /// When it is gone: something is asked for or under way on a connection after its `Closed`.
+    /// Panics if it is gone, which means that an operation was requested or in flight after its `Closed` event.
     pub(super) fn get(&mut self, id: ConnectionId) -> &mut Connection {
         self.find(id).unwrap_or_else(|| panic!("{id:?} was closed before"))
     }
 
-    /// The receive on `id` found no buffer.
+    /// Records that the receive on `id` found no buffer.
     pub(super) fn starve(&mut self, id: ConnectionId) {
         self.get(id).receive = Receive::Starved;
         self.starved.push(id);
     }
 
-    /// Those whose receive is to be started again.
+    /// Takes the connections whose receive must be restarted.
     pub(super) fn take_starved(&mut self) -> Vec<ConnectionId> {
         let mut starved = core::mem::take(&mut self.starved);
         starved.retain(|&id| {
@@ -182,14 +182,14 @@ impl Connections {
         starved
     }
 
-    /// `id` is cut in a while if its send is not out by then.
+    /// Schedules `id` to be shut down if its send does not complete within the linger time.
     pub(super) fn linger(&mut self, id: ConnectionId, now: Mono) {
         if self.get(id).send.is_some() {
             self.lingering.push_back((now + self.linger, id));
         }
     }
 
-    /// When the next one is cut.
+    /// Returns the next linger deadline.
     pub(super) fn deadline(&mut self) -> Option<Mono> {
         while let Some(&(time, id)) = self.lingering.front() {
             if self.find(id).is_some() {
@@ -200,7 +200,7 @@ impl Connections {
         None
     }
 
-    /// Cuts those whose peers have not read for too long.
+    /// Shuts down the lingering connections whose peers have not read in time.
     pub(super) fn cut_lingering(&mut self, now: Mono) {
         while self.deadline().is_some_and(|time| time <= now) {
             let (_, id) = self.lingering.pop_front().expect("it has a deadline");
@@ -208,7 +208,7 @@ impl Connections {
         }
     }
 
-    /// A connection that came to its end is to be told of as soon as nothing is under way on it.
+    /// Queues the `Closed` event of a connection that has ended, once it has no operations in flight.
     pub(super) fn settle(&mut self, id: ConnectionId) {
         let connection = self.get(id);
         if connection.is_quiet() && !connection.ended {
@@ -217,21 +217,21 @@ impl Connections {
         }
     }
 
-    /// Whether [`poll_closed`](Self::poll_closed) would give something.
+    /// Returns whether [`poll_closed`](Self::poll_closed) would return a connection.
     pub(super) fn any_closed(&self) -> bool {
         !self.ended.is_empty()
     }
 
-    /// Closes the socket of one that has ended and forgets its name for good. What it could not send is given back.
+    /// Closes the socket of the next ended connection and retires its id. Returns the id and the unsent segments.
     ///
     /// # Panics
-    /// When something was started on it after it had ended.
+    /// Panics if an operation was started on it after it had ended.
     pub(super) fn poll_closed(&mut self) -> Option<(ConnectionId, Vec<Bytes>)> {
         let id = self.ended.pop_front()?;
         assert!(self.get(id).is_quiet(), "{id:?} is closed with nothing under way");
         let place = &mut self.slots[id.slot as usize];
         let connection = place.connection.take().expect("looked up above");
-        // A slot that has used up its generations is left alone, so that no name ever comes twice.
+        // A slot that has exhausted its generations is retired, so that no id is ever reused.
         if let Some(generation) = place.generation.checked_add(1) {
             place.generation = generation;
             self.free.push(id.slot);

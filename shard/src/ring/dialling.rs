@@ -1,4 +1,4 @@
-//! Connections that logic asks for: names looked up beside the loop, addresses tried one after the other.
+//! Opens the outgoing connections that logic requests. Names are resolved off the event loop, and addresses are tried in order.
 
 use core::time::Duration;
 use std::io;
@@ -38,7 +38,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         }
     }
 
-    /// Names that were looked up.
+    /// Continues the connection attempts whose names have been resolved.
     pub(super) fn handle_resolved(&mut self) {
         while let Some(answer) = self.resolver.poll() {
             for token in self.dials.handle_resolved(&answer.host, &answer.addresses) {
@@ -47,12 +47,12 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         }
     }
 
-    /// Ends what takes too long. How many were told.
+    /// Ends the attempts that have timed out. Returns the number of events delivered.
     pub(super) fn deliver_late_dials(&mut self) -> usize {
         let mut count = 0;
         while let Some(late) = self.dials.poll_late(self.now.mono) {
             match late {
-                // Its completion says how it ended.
+                // Its completion will report the outcome.
                 Late::Connecting(operation) => self.engine.cancel(operation),
                 Late::Resolving(dial, error) => {
                     self.event(Event::ConnectFailed { dial, error });
@@ -63,7 +63,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         count
     }
 
-    /// An attempt has ended.
+    /// Handles the completion of a connect operation.
     pub(super) fn connected(
         &mut self,
         token: DialToken,
@@ -72,7 +72,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         result: Result<usize, i32>,
     ) {
         let error = match result {
-            // Two ends of one socket: the kernel chose the very port that was dialled, and nobody listens there.
+            // A self-connection: the kernel chose the dialled port as the source port, and nothing listens there.
             Ok(_) if is_itself(&socket, address) => DialError::Refused,
             Ok(_) => match self.connections.insert(socket, Party::Peer) {
                 Some(connection) => {
@@ -87,7 +87,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         self.dial_on(token);
     }
 
-    /// Tries the next address, or tells that there is none.
+    /// Tries the next address, or reports failure if there is none.
     fn dial_on(&mut self, token: DialToken) {
         loop {
             match self.dials.next(token, self.now.mono) {
@@ -121,7 +121,7 @@ fn is_itself(socket: &OwnedFd, dialled: SocketAddr) -> bool {
 const fn error_of(errno: i32) -> DialError {
     match errno {
         libc::ECONNREFUSED => DialError::Refused,
-        // Cancelled, because its time was over.
+        // A connect is cancelled when it times out.
         libc::ETIMEDOUT | libc::ECANCELED => DialError::TimedOut,
         libc::EMFILE | libc::ENFILE | libc::ENOMEM | libc::ENOBUFS => DialError::Exhausted,
         errno => DialError::Failed(errno),

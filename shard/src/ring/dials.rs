@@ -1,4 +1,4 @@
-//! Connections that are being made: which address is being tried, which are left, and until when.
+//! Tracks pending outgoing connections: the current address, the remaining ones, and the deadlines.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -8,17 +8,17 @@ use crate::effect::DialToken;
 use crate::event::DialError;
 use crate::time::Mono;
 
-/// Where a connection is to lead.
+/// The destination of a connection.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Target {
-    /// Nothing has to be looked up.
+    /// A socket address, which needs no lookup.
     Address(SocketAddr),
-    /// The addresses of a name, each with this port.
+    /// A host name, whose addresses are each tried with this port.
     Name { host: String, port: u16 },
 }
 
 impl Target {
-    /// Reads `host:port`.
+    /// Parses `host:port`.
     pub(super) fn parse(text: &str) -> Result<Self, DialError> {
         if let Ok(address) = text.parse() {
             return Ok(Self::Address(address));
@@ -33,7 +33,7 @@ impl Target {
     }
 }
 
-/// All of a shard.
+/// All pending outgoing connections of a shard.
 #[derive(Debug, Default)]
 pub(super) struct Dials {
     under_way: BTreeMap<DialToken, Dial>,
@@ -42,31 +42,31 @@ pub(super) struct Dials {
 #[derive(Debug)]
 struct Dial {
     stage: Stage,
-    /// Not tried yet.
+    /// The addresses not tried yet.
     left: VecDeque<SocketAddr>,
-    /// When it has failed whatever is left.
+    /// The overall deadline, regardless of remaining addresses.
     until: Mono,
-    /// What tells most of what was tried.
+    /// The most informative error so far.
     failure: Option<DialError>,
 }
 
 #[derive(Debug)]
 enum Stage {
-    /// Its name is being looked up.
+    /// The name is being resolved.
     Resolving { host: String, port: u16 },
-    /// An address is to be tried next.
+    /// The next address can be tried.
     Ready,
-    /// The kernel connects, until this time; after it, it was told to give up.
+    /// A connect is in flight. `until` is its deadline, or `None` once it has been cancelled.
     Connecting { operation: OperationId, until: Option<Mono> },
 }
 
 impl Dials {
-    /// A connection to `address` is wanted.
+    /// Adds an attempt to connect to `address`.
     pub(super) fn insert(&mut self, dial: DialToken, address: SocketAddr, until: Mono) {
         self.add(dial, Dial { stage: Stage::Ready, left: VecDeque::from([address]), until, failure: None });
     }
 
-    /// A connection to one of the addresses of `host` is wanted.
+    /// Adds an attempt to connect to one of the addresses of `host`.
     pub(super) fn insert_named(&mut self, dial: DialToken, host: String, port: u16, until: Mono) {
         let stage = Stage::Resolving { host, port };
         self.add(dial, Dial { stage, left: VecDeque::new(), until, failure: None });
@@ -77,7 +77,7 @@ impl Dials {
         assert!(before.is_none(), "{token:?} is under way");
     }
 
-    /// Those that waited for the addresses of `host`, which may be tried now, or have failed.
+    /// Applies the lookup result for `host`. Returns the attempts that were waiting for it, which can now proceed or have failed.
     pub(super) fn handle_resolved(
         &mut self,
         host: &str,
@@ -101,13 +101,13 @@ impl Dials {
         found
     }
 
-    /// The next address to be tried, and until when; or why there is none, which ends it.
+    /// Returns the next address and its deadline. If there is none, removes the attempt and returns its error.
     pub(super) fn next(&mut self, token: DialToken, now: Mono) -> Result<(SocketAddr, Mono), DialError> {
         let dial = self.under_way.get_mut(&token).expect("asked for one that is under way");
         let address = if dial.until > now { dial.left.pop_front() } else { None };
         match address {
             Some(address) => {
-                // One that stays silent leaves time for the others.
+                // Divide the remaining time, so that an unresponsive address leaves time for the others.
                 let tries = u32::try_from(dial.left.len() + 1).unwrap_or(u32::MAX);
                 Ok((address, now + dial.until.since(now) / tries))
             }
@@ -118,13 +118,13 @@ impl Dials {
         }
     }
 
-    /// The kernel connects to what [`next`](Self::next) gave.
+    /// Records the connect operation started for the address that [`next`](Self::next) returned.
     pub(super) fn handle_started(&mut self, token: DialToken, operation: OperationId, until: Mono) {
         let dial = self.under_way.get_mut(&token).expect("started for one that is under way");
         dial.stage = Stage::Connecting { operation, until: Some(until) };
     }
 
-    /// An address was tried in vain.
+    /// Records that connecting to an address failed.
     pub(super) fn handle_failed(&mut self, token: DialToken, error: DialError) {
         let dial = self.under_way.get_mut(&token).expect("tried for one that is under way");
         dial.stage = Stage::Ready;
@@ -133,17 +133,17 @@ impl Dials {
         }
     }
 
-    /// It is over.
+    /// Removes a completed attempt.
     pub(super) fn remove(&mut self, token: DialToken) {
         self.under_way.remove(&token);
     }
 
-    /// When [`poll_late`](Self::poll_late) gives something next.
+    /// Returns when [`poll_late`](Self::poll_late) will next return an attempt.
     pub(super) fn deadline(&self) -> Option<Mono> {
         self.under_way.values().filter_map(Dial::deadline).min()
     }
 
-    /// The next one that takes too long: to be given up if its name is being looked up, else to be cancelled.
+    /// Returns the next attempt that has timed out. It has failed if its name is being resolved, and must be cancelled otherwise.
     pub(super) fn poll_late(&mut self, now: Mono) -> Option<Late> {
         let is_late = |dial: &Dial| dial.deadline().is_some_and(|deadline| deadline <= now);
         let (&token, dial) = self.under_way.iter_mut().find(|(_, dial)| is_late(dial))?;
@@ -162,12 +162,12 @@ impl Dials {
     }
 }
 
-/// What takes too long.
+/// An attempt that has timed out.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Late {
-    /// An address does not answer; its operation is to be cancelled.
+    /// An address does not respond. Its operation must be cancelled.
     Connecting(OperationId),
-    /// It has failed.
+    /// The name lookup timed out, so the attempt has failed.
     Resolving(DialToken, DialError),
 }
 
@@ -181,7 +181,7 @@ impl Dial {
     }
 }
 
-/// Of several addresses that failed, who refused says more than who was silent or could not be reached.
+/// Ranks errors by how informative they are. A refusal says more than a timeout or an unreachable address.
 const fn weight(error: &DialError) -> u8 {
     match error {
         DialError::Refused => 4,

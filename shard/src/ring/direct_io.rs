@@ -1,4 +1,4 @@
-//! Whether a filesystem lets files bypass the page cache.
+//! Detects whether a filesystem supports direct IO, which bypasses the page cache.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -9,14 +9,14 @@ use rustix::fs::{AtFlags, IFlags, StatxAttributes, StatxFlags, fstatfs, ioctl_ge
 
 use super::files::BLOCK_BYTES;
 
-/// Name of the file that is made for the question, and removed again.
+/// Name of the temporary probe file.
 const PROBE_NAME: &str = ".direct-io-probe";
 
-/// Whether files in `directory` can be opened with `O_DIRECT` and written in blocks of 4,096 bytes, past the page cache. Where
-/// they cannot, writes go through the page cache and are still synced before they complete, only more slowly.
+/// Returns whether files in `directory` can be opened with `O_DIRECT` and written in blocks of 4,096 bytes, bypassing the page cache. If
+/// not, writes go through the page cache and are still synced before they complete, but are slower.
 ///
 /// # Errors
-/// When no file can be made or written there at all.
+/// Returns an error if no file can be created or written in the directory at all.
 pub fn probe_direct_io(directory: &Path) -> io::Result<bool> {
     let path = directory.join(PROBE_NAME);
     let outcome = fs::write(&path, b"").and_then(|()| write_block(&path));
@@ -24,7 +24,7 @@ pub fn probe_direct_io(directory: &Path) -> io::Result<bool> {
     let removed = fs::remove_file(&path);
     match outcome {
         Ok(()) => removed.map(|()| is_direct),
-        // A full disk says nothing against it, and has to be served: what it holds can still be read and deleted.
+        // A full disk does not rule out direct IO, and must still be served: its data can be read and deleted.
         Err(error) if matches!(error.raw_os_error(), Some(libc::ENOSPC | libc::EDQUOT)) => Ok(true),
         Err(error) if matches!(error.raw_os_error(), Some(libc::EINVAL | libc::EOPNOTSUPP)) => Ok(false),
         Err(error) => Err(error),
@@ -39,8 +39,8 @@ fn write_block(path: &Path) -> io::Result<()> {
     file.write_all_at(&memory[skip..skip + BLOCK_BYTES], 0)
 }
 
-/// Whether the filesystem takes `O_DIRECT` and uses the page cache nevertheless: ext4 does where data passes its journal, and
-/// says so since Linux 6.1; btrfs where it has checksums of the data, which it has unless it writes in place.
+/// Returns whether the filesystem accepts `O_DIRECT` but still uses the page cache. ext4 does so with data journaling, and reports it since
+/// Linux 6.1. btrfs does so for checksummed data, which is all data that is not written in place.
 fn is_cached_all_the_same(path: &Path) -> bool {
     const BTRFS: i64 = 0x9123_683e;
     let Ok(file) = File::open(path) else { return false };

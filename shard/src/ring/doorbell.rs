@@ -1,4 +1,4 @@
-//! How a thread without a ring reaches a shard: an eventfd that the shard's ring keeps a read armed on.
+//! Lets a thread without an event loop wake a shard, through an eventfd on which the shard keeps a read pending.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::event::{EventfdFlags, eventfd};
 
-/// Rung by any thread, heard by one shard. Clones ring the same bell.
+/// A handle with which any thread can wake one shard. Clones share the same eventfd.
 #[derive(Clone, Debug)]
 pub struct Doorbell {
     shared: Arc<Shared>,
@@ -20,23 +20,23 @@ struct Shared {
 }
 
 impl Doorbell {
-    /// For one shard.
+    /// Creates the doorbell for one shard.
     ///
     /// # Errors
-    /// When the process or the system has no descriptor left.
+    /// Returns an error if the process or the system has run out of file descriptors.
     pub fn create() -> io::Result<Self> {
         let eventfd = eventfd(0, EventfdFlags::CLOEXEC)?;
         Ok(Self { shared: Arc::new(Shared { eventfd, shutdown: AtomicBool::new(false) }) })
     }
 
-    /// Asks the shard to shut down: its host hears of it once, however often this is called.
+    /// Requests a shutdown of the shard. Its host is notified once, however often this is called.
     pub fn request_shutdown(&self) {
         if !self.shared.shutdown.swap(true, Ordering::Release) {
             self.ring();
         }
     }
 
-    /// Wakes the shard, so that it looks for what was left for it.
+    /// Wakes the shard so that it checks for pending work.
     pub fn ring(&self) {
         ring(self.as_fd());
     }
@@ -47,7 +47,7 @@ impl Doorbell {
     }
 }
 
-/// Adds to an eventfd, which wakes who waits for it.
+/// Increments an eventfd, which wakes the thread waiting on it.
 pub(super) fn ring(eventfd: BorrowedFd<'_>) {
     let one = 1_u64.to_ne_bytes();
     let written = rustix::io::write(eventfd, &one);

@@ -1,4 +1,4 @@
-//! The end of a loop: what is under way ends, nothing new starts, and nobody is told any more.
+//! Drains the event loop at shutdown: in-flight operations finish, no new ones start, and the host gets no more events.
 
 use super::carrier::Carrier;
 use super::clock;
@@ -11,8 +11,8 @@ use crate::host::Host;
 use crate::time::Mono;
 
 impl<H: Host, N: Engine> Carrier<H, N> {
-    /// Returns when nothing is under way. Waits for work on files however long it takes, for sends as long as a
-    /// closing connection lingers, and for nothing else.
+    /// Returns once no operation is in flight. Waits indefinitely for file operations, up to the linger time of a closing connection for
+    /// sends, and for nothing else.
     pub(super) fn drain(&mut self) -> Result<(), RingError> {
         self.listeners.close();
         for id in self.waiting_operations() {
@@ -32,11 +32,11 @@ impl<H: Host, N: Engine> Carrier<H, N> {
                 self.cut_sends();
             }
         }
-        // Wake-ups that were decided on are on their way even if nothing else was.
+        // Submit queued wake-ups even if no operation was in flight.
         self.engine.submit()
     }
 
-    /// Those that may wait for ever: for clients, for peers, for bytes, for the doorbell.
+    /// Returns the operations that may wait forever: accepts, connects, receives and the doorbell read.
     fn waiting_operations(&self) -> Vec<OperationId> {
         let waits = |operation: &Operation| match operation {
             Operation::Accept { .. }
@@ -50,7 +50,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         waiting.map(|(id, _)| id).collect()
     }
 
-    /// Takes an operation back. Only a send that was cut short goes on; descriptors that were made are closed.
+    /// Retires a completed operation. Only a partial send is continued; newly created descriptors are closed.
     fn abandon(&mut self, id: OperationId, result: Result<usize, i32>) {
         match self.engine.finish(id) {
             Operation::Send { connection, socket, mut outgoing } => {

@@ -1,13 +1,13 @@
-//! By which of the kernel's interfaces a loop does its work.
+//! Selects the kernel interface that an event loop uses for IO.
 
 use core::fmt;
 
-/// What a shard's loop stands on. Logic, files and protocols are the same with either.
+/// The IO backend of a shard's event loop. Logic, files and protocols are identical with both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Driver {
     /// One io_uring for sockets and files.
     Uring,
-    /// epoll for sockets and a few threads for files: where io_uring is forbidden, or the kernel too old for it.
+    /// epoll for sockets and a few threads for files. Used where io_uring is forbidden or the kernel is too old for it.
     Epoll,
 }
 

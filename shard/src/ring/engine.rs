@@ -1,4 +1,4 @@
-//! What a loop stands on: operations go in, completions come out, however the kernel is asked.
+//! The interface between the event loop and its IO backend, which takes operations and returns completions.
 
 use core::time::Duration;
 use std::io;
@@ -11,73 +11,74 @@ use super::error::RingError;
 use super::operations::Operation;
 use super::tokens::{OperationId, Token};
 
-/// Carries operations out, and owns the memory of those under way. The carrier is compiled for each, so that neither pays for
-/// there being two.
+/// Executes operations and owns the memory of those in flight. The carrier is monomorphized for each engine, so having two costs nothing at
+/// run time.
 ///
-/// Dropped, it lets go of nothing that the kernel may still touch. The descriptors that operations name are closed after that.
+/// Dropping an engine never frees memory that the kernel may still access. The descriptors used by operations are closed after the engine
+/// is dropped.
 pub(super) trait Engine: Sized {
-    /// What others need to wake this shard with [`wake`](Self::wake).
+    /// Returns the descriptor that other shards pass to [`wake`](Self::wake) to wake this shard.
     fn wake_descriptor(&self) -> io::Result<OwnedFd>;
 
-    /// How many operations have not completed.
+    /// Returns the number of operations in flight.
     fn under_way(&self) -> usize;
 
-    /// Those of them that are about sockets or the doorbell; those about files may be left out.
+    /// Returns the in-flight socket and doorbell operations. File operations may be omitted.
     fn operations(&self) -> impl Iterator<Item = (OperationId, &Operation)>;
 
-    /// Begins `operation` with the next submission, or when its turn comes if it moves much.
+    /// Queues `operation` for the next submission. A large transfer may be deferred by pacing.
     fn start(&mut self, operation: Operation) -> OperationId;
 
-    /// Takes back the operation that a completion was for.
+    /// Removes and returns the operation that a completion refers to.
     ///
     /// # Panics
-    /// When it is not under way: it would have completed twice.
+    /// Panics if the operation is not in flight, which means that it completed twice.
     fn finish(&mut self, id: OperationId) -> Operation;
 
-    /// Ends an operation on a socket early, if it has not ended. It completes in any case, cancelled or not.
+    /// Cancels a socket operation if it is still running. It produces a completion whether or not it was cancelled.
     fn cancel(&mut self, id: OperationId);
 
-    /// Wakes `shard`, whose [`wake_descriptor`](Self::wake_descriptor) is given; at the latest with the next submission.
+    /// Wakes `shard` through its [`wake_descriptor`](Self::wake_descriptor), no later than the next submission.
     fn wake(&mut self, shard: ShardId, descriptor: RawFd);
 
-    /// The bytes of a [`ReceiveLent`](Operation::ReceiveLent), in the buffer that its completion names.
+    /// Returns the bytes of a [`ReceiveLent`](Operation::ReceiveLent) from the buffer named in its completion.
     fn lent(&self, buffer: u16, length: usize) -> &[u8];
 
-    /// The bytes of [`lent`](Self::lent) are no longer looked at.
+    /// Releases a buffer obtained through [`lent`](Self::lent).
     fn give_back(&mut self, buffer: u16);
 
-    /// The next of what has completed.
+    /// Returns the next completion, if any.
     fn completion(&mut self) -> Option<Completion>;
 
-    /// Whether [`completion`](Self::completion) is worth a call.
+    /// Returns whether [`completion`](Self::completion) may have something to return.
     fn has_completions(&mut self) -> bool;
 
-    /// Whether something is to be sent that the kernel has not been told of.
+    /// Returns whether there are sends that have not been submitted to the kernel.
     fn has_sends(&self) -> bool;
 
-    /// Begins what was started, and looks for what has happened, without waiting.
+    /// Submits the queued operations and polls for completions without blocking.
     fn submit(&mut self) -> Result<(), RingError>;
 
-    /// Begins what others wait for, if that was started: sends and writes. False if there is nothing new.
+    /// Submits the queued operations if they include sends or writes, which others wait for. Returns false if there are none.
     fn submit_awaited(&mut self) -> Result<bool, RingError>;
 
-    /// Begins what was started, and waits until something completes, somebody wakes this shard or `timeout` has passed, or not at
-    /// all while something was only held back.
+    /// Submits the queued operations and blocks until one completes, the shard is woken or `timeout` elapses. Does not block while pacing
+    /// defers an operation.
     fn submit_and_wait(&mut self, timeout: Option<Duration>) -> Result<(), RingError>;
 
-    /// What was counted, also by the carrier.
+    /// Returns the counters, which the carrier also updates.
     fn counters(&mut self) -> &mut RingCounters;
 }
 
-/// What came of something.
+/// The outcome of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Completion {
     pub(super) token: Token,
     /// A count or a descriptor, or the operating system's error number.
     pub(super) result: Result<usize, i32>,
-    /// Where the bytes of a receive are that brought no buffer along.
+    /// The engine's buffer that holds the bytes, for a receive that did not supply its own.
     pub(super) buffer: Option<u16>,
-    /// A receive left nothing behind in its socket, as far as is known.
+    /// Whether a receive drained its socket, as far as is known.
     pub(super) emptied: bool,
 }
 

@@ -1,44 +1,44 @@
-//! Why a ring loop could not start or go on; each says which call failed and what to do about it.
+//! Errors that prevent an event loop from starting or continuing. Each names the failed call and a remedy.
 
 use core::error::Error;
 use core::fmt;
 use std::io;
 use std::net::SocketAddr;
 
-/// What the environment refused.
+/// An event loop error caused by the environment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RingError {
     /// The kernel has no `io_uring_setup` (`ENOSYS`).
     Missing,
-    /// The system setting `kernel.io_uring_disabled` forbids it.
+    /// The sysctl `kernel.io_uring_disabled` forbids io_uring.
     Disabled {
         /// The setting: 1 for all but a privileged group, 2 for everybody.
         level: u8,
     },
-    /// A seccomp filter refuses it, with whatever error it likes: containers have one.
+    /// A seccomp filter, as is common in containers, blocks io_uring. The filter may return any error.
     Filtered,
-    /// Something else forbids it (`EPERM`, `EACCES`): a security module.
+    /// Something else, such as a security module, forbids io_uring (`EPERM`, `EACCES`).
     Forbidden,
-    /// The memory for it was refused (`ENOMEM`): the limit of locked memory, to which recent kernels count the rings of
-    /// ordinary users, or that of the control group is too low.
+    /// Allocating the ring failed (`ENOMEM`). Either the locked memory limit, against which recent kernels count the rings of unprivileged
+    /// users, or the cgroup's memory limit is too low.
     MemoryLimit,
-    /// The kernel has io_uring but lacks a part that this program needs.
+    /// The kernel has io_uring but lacks a required feature.
     Unsupported {
-        /// The part, by its name in the kernel's interface.
+        /// The feature's name in the kernel's interface.
         feature: &'static str,
         /// The first Linux version that has it.
         linux: &'static str,
     },
-    /// A call failed that never should.
+    /// A system call failed unexpectedly.
     Call {
-        /// Its name.
+        /// The name of the system call.
         name: &'static str,
         /// The operating system's error number.
         errno: i32,
     },
     /// A bound socket could not start to listen.
     Listen {
-        /// Where.
+        /// The socket's address.
         address: SocketAddr,
         /// The operating system's error number.
         errno: i32,
@@ -48,7 +48,7 @@ pub enum RingError {
 }
 
 impl RingError {
-    /// `name` failed with `error`.
+    /// Returns the error for system call `name` failing with `error`.
     pub(super) fn call(name: &'static str, error: &io::Error) -> Self {
         Self::Call { name, errno: error.raw_os_error().unwrap_or(0) }
     }
@@ -88,12 +88,12 @@ impl fmt::Display for RingError {
 
 impl Error for RingError {}
 
-/// Why `run` gave up before or in its loop: the ring's reason or the host's own.
+/// The reason why `run` failed, before or inside the event loop.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RunError<E> {
     /// The ring could not be set up or entered.
     Ring(RingError),
-    /// The host could not be made.
+    /// The host could not be created.
     Host(E),
 }
 

@@ -1,4 +1,4 @@
-//! The files that logic has open, and what its file operations become.
+//! Tracks the files that the logic has open and translates its file operations into system calls.
 
 use std::collections::BTreeMap;
 use std::ffi::CString;
@@ -10,10 +10,10 @@ use super::operations::FileCall;
 use crate::effect::{FileId, FileOperation, OpenMode};
 use crate::event::FileError;
 
-/// Unit of position, length and memory alignment of everything read and written.
+/// Alignment of the position, length and memory of every read and write.
 pub(super) const BLOCK_BYTES: usize = 4096;
 
-/// Open files by the number that logic chose.
+/// Open files, keyed by the ID that the logic assigned.
 #[derive(Debug)]
 pub(super) struct Files {
     /// The data directory; all paths are relative to it.
@@ -27,10 +27,10 @@ impl Files {
         Self { directory, direct_io, open: BTreeMap::new() }
     }
 
-    /// What the kernel is asked for so that `operation` happens.
+    /// Translates `operation` into a system call request.
     ///
     /// # Panics
-    /// On a file that is not open, and on memory, positions or lengths that are not whole blocks.
+    /// Panics if the file is not open, or if memory, position or length is not block-aligned.
     pub(super) fn call(&mut self, operation: FileOperation) -> FileCall {
         let directory = self.directory.as_raw_fd();
         match operation {
@@ -82,7 +82,7 @@ impl Files {
         }
     }
 
-    /// `file` was opened.
+    /// Records the descriptor of the newly opened `file`.
     pub(super) fn opened(&mut self, file: FileId, descriptor: OwnedFd) {
         let before = self.open.insert(file, descriptor);
         assert!(before.is_none(), "{file:?} was opened twice");
@@ -103,7 +103,7 @@ impl Files {
     }
 }
 
-/// What it means to logic that nothing could be opened, or read.
+/// Maps the errno of a failed open or read to a `FileError`.
 pub(crate) const fn opening_error(errno: i32) -> FileError {
     match errno {
         libc::EMFILE | libc::ENFILE | libc::ENOMEM => FileError::Exhausted,
@@ -111,8 +111,8 @@ pub(crate) const fn opening_error(errno: i32) -> FileError {
     }
 }
 
-/// What any other failed file operation means to logic. After a write or a sync that failed for want of memory nobody
-/// knows what is on the disk.
+/// Maps the errno of any other failed file operation to a `FileError`. After a write or sync that failed for lack of memory, the state on
+/// disk is unknown.
 pub(crate) const fn file_error(errno: i32) -> FileError {
     match errno {
         libc::ENOSPC | libc::EDQUOT => FileError::Full,
@@ -121,24 +121,24 @@ pub(crate) const fn file_error(errno: i32) -> FileError {
     }
 }
 
-/// Whether a read that gave fewer bytes than asked for has to go on. A device never stops within a block, so that a
-/// count of whole blocks may be a read that the kernel cut short, and anything else is the end of the file.
+/// Returns whether a short read must be continued. A device never stops within a block, so a whole number of blocks may be a read that the
+/// kernel cut short, and any other count means end of file.
 pub(crate) const fn read_goes_on(filled: usize, length: usize, last: usize) -> bool {
     last > 0 && filled < length && filled.is_multiple_of(BLOCK_BYTES)
 }
 
-/// What a write of some bytes came to.
+/// The outcome of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum WriteEnd {
-    /// All of them are written.
+    /// All bytes were written.
     Whole,
-    /// The blocks before this byte are: the rest is tried again, which tells what is in the way.
+    /// The blocks before this byte offset were written. The rest is retried, which reveals the cause of the short write.
     GoesOn { behind: usize },
-    /// Not a block of them found room.
+    /// There was no space for even one block.
     NoRoom,
 }
 
-/// What it means that `written` of `length` bytes were written. Where room ends, write(2) writes what fits and says nothing.
+/// Classifies a write of `written` out of `length` bytes. When space runs out, write(2) writes what fits and returns no error.
 pub(super) const fn write_end(length: usize, written: usize) -> WriteEnd {
     let behind = written - written % BLOCK_BYTES;
     if written == length {

@@ -1,13 +1,13 @@
-//! The ring loop: carries the effects of one shard's logic out, on one io_uring, on one thread bound to its core. Where there is
-//! no io_uring, it stands on epoll and a few threads for files.
+//! The event loop, which executes the effects of one shard's logic on one io_uring, on one thread pinned to its core. Without io_uring it
+//! uses epoll and a few threads for file IO.
 //!
-//! A turn: take what completed, hand it to the [`Host`] event by event, hand it the mail, submit what others wait for,
-//! let it finish the turn, start its effects, and enter the kernel to submit them and to wait for what comes next.
-//! Everything per turn is bounded. Read on in `carrier` (the turn), `completions` (completion to event), `starting`
-//! (effect to operation), `engine` (what both ways to ask the kernel have in common), `uring` and `epoll` (each of them).
+//! Each iteration passes completions to the [`Host`] event by event, delivers the mail, submits latency-critical work, lets the host finish
+//! the iteration, starts its effects, and enters the kernel to submit them and wait. All work per iteration is bounded. See `carrier` (the
+//! iteration), `completions` (completion to event), `starting` (effect to operation), `engine` (the interface of both drivers), and `uring`
+//! and `epoll` (the drivers).
 //!
-//! Times of no work cost nothing: a connection that waits for bytes holds no buffer, and a shard that waits for
-//! anything sleeps in the kernel until a completion, its host's deadline, or a wake-up from another shard.
+//! Idle time costs nothing: a connection that waits for bytes holds no buffer, and an idle shard sleeps in the kernel until a completion,
+//! its host's deadline, or a wake-up from another shard.
 
 mod carrier;
 mod clock;
@@ -65,41 +65,43 @@ use crate::effect::StopReason;
 use crate::host::Host;
 use crate::mailbox::Mailbox;
 
-/// Connections of a shard where nothing says that there may be only fewer.
+/// The default limit on a shard's client connections.
 pub const CONNECTIONS_MAX: usize = 10_000;
 
-/// Connections of a shard with other nodes, dialled or accepted; they are counted apart, so that clients never keep them out.
+/// The limit on a shard's outgoing and incoming connections with other nodes. They are counted separately, so that clients cannot crowd
+/// them out.
 pub const PEER_CONNECTIONS_MAX: usize = 10_000;
 
-/// How one shard's loop works.
+/// The configuration of one shard's event loop.
 #[derive(Debug)]
 pub struct RingConfig {
-    /// What it stands on; the same for all shards of a node.
+    /// The IO driver, which is the same for all shards of a node.
     pub driver: Driver,
-    /// The data directory, opened; paths of file operations are relative to it.
+    /// The open data directory. Paths of file operations are relative to it.
     pub data_directory: OwnedFd,
-    /// Whether its files bypass the page cache, as [`probe_direct_io`] found out.
+    /// Whether files bypass the page cache, as determined by [`probe_direct_io`].
     pub direct_io: bool,
-    /// The core that the thread is bound to; `None` leaves that to the scheduler.
+    /// The core that the thread is pinned to. `None` leaves that to the scheduler.
     pub core: Option<usize>,
-    /// How long to poll after the last event before sleeping; zero sleeps at once.
+    /// How long to poll after the last event before sleeping. Zero sleeps immediately.
     pub spin: Duration,
-    /// How long a closing connection may take to send what it was given before; then it is cut.
+    /// How long a closing connection may take to send its pending data before it is shut down.
     pub linger: Duration,
-    /// Buffers for receives; a power of two.
+    /// The number of receive buffers, a power of two.
     pub receive_buffers: u16,
-    /// Bytes of each.
+    /// The size of each receive buffer.
     pub receive_buffer_bytes: u32,
-    /// Clients beyond this are accepted and closed at once. Beside them, descriptors must be left for files.
+    /// The limit on client connections. Further ones are accepted and closed immediately. It must leave descriptors for files.
     pub connections_max: usize,
-    /// The same for other nodes; a connection that the host asks for beyond this fails.
+    /// The limit on connections with other nodes. Beyond it, the host's connection attempts fail.
     pub peer_connections_max: usize,
-    /// What inspects segments beside the loop; its results ring the shard's doorbell. `None`: nothing is inspected.
+    /// The background thread that inspects segments. Its results ring the shard's doorbell. With `None`, nothing is inspected.
     pub background: Option<Background>,
 }
 
 impl RingConfig {
-    /// The defaults for a data directory: io_uring, no core, no spinning, 3 s to linger, 64 buffers of 16 KiB, 10,000 connections of each kind.
+    /// Returns the defaults for a data directory: io_uring, no pinning, no spinning, 3 s linger, 64 buffers of 16 KiB, and 10,000
+    /// connections of each kind.
     pub const fn of(data_directory: OwnedFd, direct_io: bool) -> Self {
         Self {
             driver: Driver::Uring,
@@ -117,59 +119,59 @@ impl RingConfig {
     }
 }
 
-/// What a shard's thread is given. `M` is what travels between shards.
+/// The resources of a shard's thread. `M` is the type of cross-shard messages.
 #[derive(Debug)]
 pub struct ShardParts<M> {
-    /// How its loop works.
+    /// The configuration of its event loop.
     pub config: RingConfig,
-    /// What it listens on.
+    /// Its listening sockets.
     pub sockets: Sockets,
-    /// How it talks to the other shards; says which shard it is.
+    /// Its mailbox, which also identifies the shard.
     pub mailbox: Mailbox<M>,
-    /// How threads without a ring reach it.
+    /// The means by which threads without an event loop wake it.
     pub doorbell: Doorbell,
-    /// Where it meets the other shards at the start; made for as many shards as the mailbox.
+    /// The startup barrier of all shards, created for as many shards as the mailbox.
     pub rendezvous: Arc<Rendezvous>,
 }
 
-/// What a loop counted, since its start.
+/// The counters of an event loop since it started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RingCounters {
-    /// Calls of `io_uring_enter`, or with epoll those that may sleep.
+    /// Calls of `io_uring_enter` or, with epoll, system calls that may sleep.
     pub enters: u64,
-    /// Completions taken.
+    /// Completions processed.
     pub completions: u64,
     /// Wake-ups sent to other shards.
     pub wakes_sent: u64,
-    /// Receives that found all buffers filled and were started again.
+    /// Receives that found no free buffer and were restarted.
     pub receives_without_buffer: u64,
-    /// Connections closed at once because there were as many as there may be.
+    /// Connections closed immediately because the limit was reached.
     pub connections_refused: u64,
     /// Times that accepting paused because descriptors or memory ran out.
     pub accept_pauses: u64,
 }
 
-/// How a loop ended.
+/// The result of an event loop that has stopped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ended {
-    /// As its host gave it.
+    /// The reason that the host gave.
     pub reason: StopReason,
-    /// What it counted.
+    /// The final counters.
     pub counters: RingCounters,
 }
 
 /// Runs one shard on the calling thread until its host stops it.
 ///
-/// Binds the thread to its core, makes the ring, waits for those of all shards, makes the host, waits for the hosts
-/// of all shards, starts to listen, calls `listening`, and loops. Clients are refused until then. A host may take as
-/// long as recovery takes to be made, and may block meanwhile.
+/// Pins the thread to its core, creates the ring, waits for the rings of all shards, creates the host, waits for the hosts of all shards,
+/// starts listening, calls `listening`, and enters the event loop. Clients are refused until then. Creating the host may block for as long
+/// as recovery takes.
 ///
 /// # Errors
-/// When the ring cannot be made or entered, a socket cannot listen, the host cannot be made, or another shard failed
-/// with any of that.
+/// Returns an error if the ring cannot be created or entered, a socket cannot listen, the host cannot be created, or another shard failed
+/// in any of these ways.
 ///
 /// # Panics
-/// On bugs of the host: effects that break the rules stated at [`Effect`](crate::effect::Effect).
+/// Panics if a bug in the host emits effects that break the rules stated at [`Effect`](crate::effect::Effect).
 pub fn run<H: Host, E>(
     parts: ShardParts<H::Mail>,
     make_host: impl FnOnce() -> Result<H, E>,

@@ -1,4 +1,4 @@
-//! Everything the kernel can be asked to do that touches memory, each with the memory it touches.
+//! The kernel operations that access memory, each of which owns the memory it accesses.
 
 use std::ffi::CString;
 use std::os::fd::{OwnedFd, RawFd};
@@ -11,15 +11,15 @@ use super::pacing::PIECE_BYTES;
 use crate::effect::{DialToken, FileId, FileToken, WriteSync};
 use crate::event::ConnectionId;
 
-/// One request. It owns all memory that the kernel reads or writes for it, except buffers that are lent, and is kept until its
-/// completion has come. The descriptors belong to tables that close them only with nothing under way on them.
+/// One request to the kernel. It owns all memory that the kernel reads or writes for it, except engine-provided receive buffers, and is
+/// kept until it completes. Its descriptors belong to tables that close them only when no operation on them is in flight.
 #[derive(Debug)]
 pub(super) enum Operation {
-    /// Wait for a client.
+    /// Accept a client connection.
     Accept { listener: usize, socket: RawFd },
-    /// Connect a socket; boxed, because the kernel reads the address when it gets to it.
+    /// Connect a socket. The address is boxed because the kernel reads it later.
     Connect { dial: DialToken, socket: OwnedFd, address: Box<SockAddr> },
-    /// Receive into a buffer that is lent.
+    /// Receive into a buffer provided by the engine.
     ReceiveLent { connection: ConnectionId, socket: RawFd, poll_first: bool },
     /// Receive into the spare capacity of `buffer`.
     ReceiveInto { connection: ConnectionId, socket: RawFd, poll_first: bool, buffer: BytesMut },
@@ -27,42 +27,42 @@ pub(super) enum Operation {
     Send { connection: ConnectionId, socket: RawFd, outgoing: Outgoing },
     /// Wait for the doorbell.
     Hear { doorbell: RawFd, count: Box<u64> },
-    /// Work on a file.
+    /// Perform a file operation.
     File { token: FileToken, call: FileCall },
 }
 
-/// A request about files. Any thread may have it carried out.
+/// A file system call, which any thread may execute.
 #[derive(Debug)]
 pub(super) enum FileCall {
     /// Open a file.
     Open { file: FileId, directory: RawFd, path: CString, flags: i32 },
     /// Write to a file.
     Write { file: RawFd, position: u64, bytes: Bytes, sync: WriteSync },
-    /// Read from a file into the spare capacity of `buffer`, of which `length` bytes are wanted in all.
+    /// Read from a file into the spare capacity of `buffer`, up to `length` bytes in total.
     Read { file: RawFd, position: u64, length: usize, buffer: BytesMut },
     /// Make what was written to a file durable.
     Sync { file: RawFd },
     /// Open a directory in order to sync it.
     OpenDirectory { directory: RawFd, path: CString },
-    /// Make the names in a directory durable, and close it.
+    /// Make a directory's entries durable, and close it.
     SyncDirectory { directory: OwnedFd },
     /// Close a file.
     Close { file: RawFd },
-    /// Remove the name of a file, or with `AT_REMOVEDIR` that of a directory.
+    /// Unlink a file or, with `AT_REMOVEDIR`, remove a directory.
     Remove { directory: RawFd, path: CString, flags: i32 },
-    /// Give a file another name.
+    /// Rename a file.
     Rename { directory: RawFd, from: CString, to: CString },
-    /// Give a file a further name.
+    /// Create a hard link to a file.
     Link { directory: RawFd, from: CString, to: CString },
-    /// Ask for the number of a file's names, and its length.
+    /// Query a file's link count and length.
     Status { directory: RawFd, path: CString, status: Box<Status> },
-    /// Give a file room.
+    /// Preallocate space for a file.
     Allocate { file: RawFd, bytes: u64 },
-    /// Make a directory.
+    /// Create a directory.
     CreateDirectory { directory: RawFd, path: CString },
 }
 
-/// What is used of `struct statx` (include/uapi/linux/stat.h), which not every C library declares.
+/// The used fields of `struct statx` (include/uapi/linux/stat.h), which not every C library declares.
 #[derive(Debug, Default)]
 #[repr(C)]
 pub(super) struct Status {
@@ -75,19 +75,19 @@ pub(super) struct Status {
 
 const _: () = assert!(size_of::<Status>() == 256 && core::mem::offset_of!(Status, bytes) == 40);
 
-/// The rights of new files, before the process's mask.
+/// Permissions of new files, before the umask is applied.
 pub(super) const FILE_MODE: u32 = 0o640;
-/// Those of new directories.
+/// Permissions of new directories, before the umask is applied.
 pub(super) const DIRECTORY_MODE: u32 = 0o750;
-/// How a directory is opened that is to be synced.
+/// Flags for opening a directory in order to sync it.
 pub(super) const DIRECTORY_FLAGS: i32 = libc::O_RDONLY | libc::O_DIRECTORY | libc::O_CLOEXEC;
 
 impl Operation {
-    /// Bytes that may be copied, or memory that may be laid out for them, while it is started. What is lent is bounded by
-    /// its buffer.
+    /// Returns how many bytes the kernel may copy, or prepare memory for, when the operation is submitted. A receive into an
+    /// engine-provided buffer is bounded by that buffer.
     pub(super) fn piece_bytes(&self) -> usize {
         match self {
-            // What a socket has yet to get is copied when it comes.
+            // Bytes that the socket has not received yet are copied when they arrive.
             Self::ReceiveInto { poll_first: true, .. } => 0,
             Self::ReceiveInto { buffer, .. } => (buffer.capacity() - buffer.len()).min(PIECE_BYTES),
             Self::Send { outgoing, .. } => outgoing.piece_bytes(),
@@ -96,7 +96,7 @@ impl Operation {
         }
     }
 
-    /// Whether it writes to a file.
+    /// Returns whether this operation writes to a file.
     pub(super) const fn is_write(&self) -> bool {
         matches!(self, Self::File { call: FileCall::Write { .. }, .. })
     }

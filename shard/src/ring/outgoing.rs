@@ -1,47 +1,47 @@
-//! A send of many segments, continued until the last byte is out.
+//! A vectored send that is continued until its last byte has been sent.
 
 use bytes::Bytes;
 use libc::{iovec, msghdr};
 
 use super::pacing::PIECE_BYTES;
 
-/// Segments that one system call takes (`UIO_MAXIOV`).
+/// Maximum number of segments in one system call (`UIO_MAXIOV`).
 const SEGMENTS_MAX: usize = 1024;
 
-/// Segments on their way out, and how far they are.
+/// The segments of a send and its progress.
 #[derive(Debug)]
 pub(super) struct Outgoing {
     segments: Vec<Bytes>,
-    /// The first segment that is not out whole.
+    /// Index of the first segment that is not completely sent.
     next: usize,
-    /// Bytes of it that are out.
+    /// Bytes of that segment already sent.
     next_bytes: usize,
     gather: Option<Box<Gather>>,
 }
 
-/// What the kernel reads beside the segments; boxed, because it must not move while a send is under way.
+/// The message header and iovecs that the kernel reads. Boxed because they must not move while a send is in flight.
 struct Gather {
     message: msghdr,
     vectors: Vec<iovec>,
 }
 
-/// What one call sends.
+/// The data for one send call.
 pub(super) enum Piece<'outgoing> {
     One(&'outgoing [u8]),
-    /// Its pointers lead to segments and to a list of them, which stay where they are until the next piece is asked for.
+    /// Points to the segments and their iovec list, which stay in place until the next chunk is requested.
     Several(&'outgoing msghdr),
 }
 
 impl Outgoing {
     /// # Panics
-    /// When there is nothing to send, or an empty segment.
+    /// Panics if there are no segments or a segment is empty.
     pub(super) fn whole(segments: Vec<Bytes>) -> Self {
         assert!(!segments.is_empty(), "a send has at least one segment");
         assert!(segments.iter().all(|segment| !segment.is_empty()), "no segment of a send is empty");
         Self { segments, next: 0, next_bytes: 0, gather: None }
     }
 
-    /// `sent` more bytes are out. Whether that was the last of them.
+    /// Records that `sent` more bytes were sent. Returns whether the send is complete.
     pub(super) fn advance(&mut self, sent: usize) -> bool {
         let mut left = sent;
         while left > 0 {
@@ -57,12 +57,12 @@ impl Outgoing {
         self.next == self.segments.len()
     }
 
-    /// The segments, out or not.
+    /// Returns all segments, whether sent or not.
     pub(super) fn into_segments(self) -> Vec<Bytes> {
         self.segments
     }
 
-    /// How much the next call sends.
+    /// Returns the number of bytes that the next call sends.
     pub(super) fn piece_bytes(&self) -> usize {
         let mut bytes = self.segments[self.next].len() - self.next_bytes;
         for segment in self.segments[self.next + 1..].iter().take(SEGMENTS_MAX - 1) {
@@ -74,7 +74,7 @@ impl Outgoing {
         bytes.min(PIECE_BYTES)
     }
 
-    /// What the next call sends: all that is left, or a piece of it.
+    /// Returns the data for the next call: everything that is left, or a chunk of it.
     pub(super) fn piece(&mut self) -> Piece<'_> {
         let first = &self.segments[self.next][self.next_bytes..];
         if self.next + 1 == self.segments.len() {

@@ -1,23 +1,23 @@
-//! How much is moved between memory and sockets or files at a time.
+//! Limits how many bytes are transferred between memory and sockets or files at a time.
 //!
-//! The kernel copies on the shard's own thread, within the call that submits, and lays out the memory that a file is read
-//! into. A hundred large answers started together are a hundred copies before anybody else is served, so those that move
-//! much go in pieces and take turns. Small requests and answers never wait.
+//! The kernel copies data, and prepares the memory for file reads, on the shard's own thread during the submitting call. A hundred large
+//! responses started together would mean a hundred copies before any other client is served, so large transfers are split into chunks and
+//! take turns. Small requests and responses are never deferred.
 
 use std::collections::VecDeque;
 
 use super::tokens::OperationId;
 
-/// Most bytes that one receive or send moves.
+/// Maximum number of bytes that one receive or send transfers.
 pub(super) const PIECE_BYTES: usize = 128 * 1024;
-/// Bytes that large pieces may move between two looks at what else there is to do.
+/// Bytes that large chunks may transfer before the event loop checks for other work.
 pub(super) const TURN_BYTES: usize = 512 * 1024;
-/// Pieces up to this size are not counted.
+/// Chunks up to this size are not counted.
 const SMALL_BYTES: usize = 16 * 1024;
 
 const _: () = assert!(PIECE_BYTES < TURN_BYTES, "several connections get on in a turn");
 
-/// Pieces that wait for their turn, oldest first. `E` is what the kernel is asked with.
+/// A FIFO queue of deferred chunks. `E` is the engine's submission entry.
 #[derive(Debug)]
 pub(super) struct Pacing<E> {
     turn_bytes: usize,
@@ -36,7 +36,7 @@ impl<E> Pacing<E> {
         Self { turn_bytes: 0, held_back: VecDeque::new() }
     }
 
-    /// Gives the entry of an operation back if it may go now, and keeps it otherwise.
+    /// Returns an entry that may be submitted now. If the operation has to wait, its entry is queued.
     pub(super) fn admit(&mut self, operation: OperationId, bytes: usize, entry: E) -> Option<E> {
         if bytes <= SMALL_BYTES {
             return Some(entry);
@@ -45,7 +45,7 @@ impl<E> Pacing<E> {
         self.poll_next()
     }
 
-    /// The next one that may go in this turn.
+    /// Returns the next entry that fits into this iteration's budget.
     pub(super) fn poll_next(&mut self) -> Option<E> {
         let bytes = self.turn_bytes + self.held_back.front()?.bytes;
         if self.turn_bytes > 0 && bytes > TURN_BYTES {
@@ -55,17 +55,17 @@ impl<E> Pacing<E> {
         self.held_back.pop_front().map(|piece| piece.entry)
     }
 
-    /// What went has been moved, as far as it could be.
+    /// Resets the budget once the admitted chunks have been submitted.
     pub(super) fn begin_turn(&mut self) {
         self.turn_bytes = 0;
     }
 
-    /// Whether some wait for nothing but their turn.
+    /// Returns whether any chunks are deferred.
     pub(super) fn holds_back(&self) -> bool {
         !self.held_back.is_empty()
     }
 
-    /// The entry of `operation`, which goes out of turn, if it was held back.
+    /// Removes and returns the entry of `operation` if it was deferred, so that it can be submitted out of order.
     pub(super) fn take(&mut self, operation: OperationId) -> Option<E> {
         let place = self.held_back.iter().position(|piece| piece.operation == operation)?;
         self.held_back.remove(place).map(|piece| piece.entry)

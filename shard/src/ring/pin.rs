@@ -1,25 +1,25 @@
-//! Binding a shard's thread to its core.
+//! Pins a shard's thread to its core.
 
 use rustix::io::{Errno, Result};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
-/// The numbers of the cores that the calling thread may run on, in their order.
+/// Returns the cores that the calling thread may run on, in ascending order.
 pub fn allowed_cores() -> Vec<usize> {
     allowed().map_or_else(Vec::new, |set| (0..CpuSet::MAX_CPU).filter(|&core| set.is_set(core)).collect())
 }
 
-/// The same as a set; none where there are more than can be listed.
+/// Returns the allowed cores as a set, or `None` if there are more than the set can hold.
 pub(super) fn allowed() -> Option<CpuSet> {
     sched_getaffinity(None).ok()
 }
 
-/// Lets the calling thread run on `core` only; where that is refused it runs on any, and people are told.
+/// Pins the calling thread to `core`. If that fails, logs a warning and leaves the thread unpinned.
 pub(super) fn pin(core: usize) {
     if let Err(error) = try_pin(core) {
         tracing::warn!(
             core,
             %error,
-            "may not bind a shard to its core: where others use the cores, clients wait longer; --no-pin does not try it"
+            "cannot pin a shard to its core: latency may rise if other processes use the cores; --no-pin disables pinning"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Where the shards of a node wait for each other at the start: first for all rings, then for all hosts.
+//! A startup barrier at which the shards of a node wait first for all event loops, then for all hosts.
 
 use std::os::fd::OwnedFd;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -6,7 +6,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use super::Driver;
 use super::error::RingError;
 
-/// Shared by the shards of one node until each of them serves.
+/// The startup barrier, shared by the shards of one node until all of them are serving.
 #[derive(Debug)]
 pub struct Rendezvous {
     state: Mutex<State>,
@@ -15,18 +15,18 @@ pub struct Rendezvous {
 
 #[derive(Debug)]
 struct State {
-    /// That of the first shard; the others have the same.
+    /// The driver of the first shard to arrive. All others must use the same.
     driver: Option<Driver>,
-    /// What wakes each shard, once it has a ring.
+    /// Each shard's wake descriptor, once its event loop exists.
     wakes: Vec<Option<Arc<OwnedFd>>>,
-    /// How many shards have made their host.
+    /// Number of shards that have created their host.
     hosts: usize,
-    /// One of them never will: nobody waits for it.
+    /// A shard failed to start, so the others stop waiting.
     failed: bool,
 }
 
 impl Rendezvous {
-    /// For a node of `shards` shards.
+    /// Creates the barrier for a node with `shards` shards.
     pub fn of(shards: usize) -> Arc<Self> {
         let state = State { driver: None, wakes: vec![None; shards], hosts: 0, failed: false };
         Arc::new(Self { state: Mutex::new(state), changed: Condvar::new() })
@@ -36,7 +36,7 @@ impl Rendezvous {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until `complete`, unless a shard fails.
+    /// Blocks until `complete` returns true or a shard fails.
     fn wait(&self, complete: impl Fn(&State) -> bool) -> Result<MutexGuard<'_, State>, RingError> {
         let mut state = self.lock();
         self.changed.notify_all();
@@ -52,7 +52,7 @@ impl Rendezvous {
     }
 }
 
-/// One shard's part in a rendezvous. Dropped before it serves, it tells the others not to wait.
+/// One shard's handle to the rendezvous. Dropping it before the shard serves makes the other shards stop waiting.
 #[derive(Debug)]
 pub(super) struct Attendance {
     rendezvous: Arc<Rendezvous>,
@@ -64,11 +64,11 @@ impl Attendance {
         Self { rendezvous, serving: false }
     }
 
-    /// Hands in what wakes `shard`, and waits for the same of all others. The descriptors given back are the meeting's
-    /// own, so that one that was closed is never mistaken for a file that took its number.
+    /// Registers the wake descriptor of `shard` and waits for those of all other shards. The returned descriptors are owned by the
+    /// rendezvous, so a closed descriptor is never mistaken for a file that reused its number.
     ///
     /// # Panics
-    /// When another shard stands on another driver: neither could wake the other.
+    /// Panics if another shard uses a different driver, because neither could wake the other.
     pub(super) fn exchange_wakes(
         &self,
         shard: usize,
@@ -84,7 +84,7 @@ impl Attendance {
         Ok(state.wakes.iter().flatten().cloned().collect())
     }
 
-    /// Waits until the hosts of all shards are made.
+    /// Waits until all shards have created their hosts.
     pub(super) fn host_made(&mut self) -> Result<(), RingError> {
         self.rendezvous.lock().hosts += 1;
         let state = self.rendezvous.wait(|state| state.hosts == state.wakes.len())?;

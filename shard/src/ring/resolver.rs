@@ -1,4 +1,4 @@
-//! Looks names up on threads of their own: a name server answers when it likes, and the loop waits for nobody.
+//! Resolves host names on separate threads, because a name server may be slow and the event loop must not block.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -9,35 +9,35 @@ use std::thread::Builder;
 use super::doorbell::Doorbell;
 use crate::event::DialError;
 
-/// Names that are looked up at a time; each has a thread until its answer is there.
+/// Maximum number of concurrent lookups. Each occupies a thread until it finishes.
 const LOOKUPS_MAX: usize = 16;
 
-/// The names being looked up. Whoever asks for one of them again waits for the same answer.
+/// The lookups in progress. A second request for the same name shares the pending result.
 #[derive(Debug)]
 pub(super) struct Resolver {
     doorbell: Doorbell,
     under_way: BTreeSet<String>,
     answers: Receiver<Answer>,
-    /// For the next thread.
+    /// Cloned for each lookup thread.
     sender: Sender<Answer>,
 }
 
-/// What came of one name.
+/// The result of resolving one name.
 #[derive(Debug)]
 pub(super) struct Answer {
     pub(super) host: String,
-    /// All its addresses, with port 0, in the order in which the system prefers them.
+    /// All addresses of the host, with port 0, in the system's order of preference.
     pub(super) addresses: Result<Vec<SocketAddr>, DialError>,
 }
 
 impl Resolver {
-    /// Answers will ring `doorbell`.
+    /// Creates a resolver that rings `doorbell` when a result is ready.
     pub(super) fn ringing(doorbell: Doorbell) -> Self {
         let (sender, answers) = channel();
         Self { doorbell, under_way: BTreeSet::new(), answers, sender }
     }
 
-    /// Asks for the addresses of `host`; [`poll`](Self::poll) gives them.
+    /// Starts resolving `host`. [`poll`](Self::poll) returns the result.
     pub(super) fn look_up(&mut self, host: &str) -> Result<(), DialError> {
         if self.under_way.contains(host) {
             return Ok(());
@@ -48,7 +48,7 @@ impl Resolver {
         let (name, sender, doorbell) = (host.to_owned(), self.sender.clone(), self.doorbell.clone());
         let thread = Builder::new().name("resolver".to_owned()).spawn(move || {
             let addresses = addresses_of(&name);
-            // Nobody wants it any more when the shard has ended.
+            // The receiver is gone if the shard has stopped.
             if sender.send(Answer { host: name, addresses }).is_ok() {
                 doorbell.ring();
             }
@@ -58,7 +58,7 @@ impl Resolver {
         Ok(())
     }
 
-    /// The next name that was looked up.
+    /// Returns the next finished lookup, if any.
     pub(super) fn poll(&mut self) -> Option<Answer> {
         let answer = self.answers.try_recv().ok()?;
         self.under_way.remove(&answer.host);

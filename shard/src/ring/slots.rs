@@ -1,9 +1,9 @@
-//! Operations under way, by slot: what a loop has asked for and not heard of yet.
+//! A slab of in-flight operations, which the event loop has started and not yet seen complete.
 
 use super::operations::Operation;
 use super::tokens::{GENERATION_MASK, OperationId};
 
-/// All of a shard. `S` is what an engine notes beside each.
+/// All in-flight operations of a shard. `S` is the engine's state for each operation.
 #[derive(Debug)]
 pub(super) struct Slots<S> {
     slots: Vec<Slot<S>>,
@@ -14,7 +14,7 @@ pub(super) struct Slots<S> {
 #[derive(Debug)]
 struct Slot<S> {
     generation: u32,
-    /// None while it is free, or while somebody else has the operation.
+    /// `None` while the slot is free or the operation is held elsewhere.
     operation: Option<Operation>,
     note: S,
 }
@@ -24,12 +24,12 @@ impl<S: Copy> Slots<S> {
         Self { slots: Vec::new(), free: Vec::new(), under_way: 0 }
     }
 
-    /// How many are under way.
+    /// Returns the number of operations in flight.
     pub(super) const fn under_way(&self) -> usize {
         self.under_way
     }
 
-    /// Those that are here.
+    /// Returns the in-flight operations that are not held elsewhere.
     pub(super) fn operations(&self) -> impl Iterator<Item = (OperationId, &Operation)> {
         self.slots.iter().zip(0..).filter_map(|(slot, number)| {
             let id = OperationId { slot: number, generation: slot.generation };
@@ -37,7 +37,7 @@ impl<S: Copy> Slots<S> {
         })
     }
 
-    /// One is under way from now on that somebody else has until [`put`](Self::put).
+    /// Reserves a slot for an in-flight operation that is held elsewhere until [`put`](Self::put).
     pub(super) fn reserve(&mut self, note: S) -> OperationId {
         let slot = self.free.pop().unwrap_or_else(|| {
             self.slots.push(Slot { generation: 0, operation: None, note });
@@ -50,12 +50,12 @@ impl<S: Copy> Slots<S> {
         OperationId { slot, generation: place.generation }
     }
 
-    /// The operation `id` is here from now on.
+    /// Stores the operation `id` in its reserved slot.
     pub(super) fn put(&mut self, id: OperationId, operation: Operation) -> &mut Operation {
         self.slots[id.slot as usize].operation.insert(operation)
     }
 
-    /// The operation `id` with its note, unless it has ended or is not here.
+    /// Returns the operation `id` and its engine state, unless it has finished or is held elsewhere.
     pub(super) fn find(&mut self, id: OperationId) -> Option<(&mut Operation, &mut S)> {
         let place = &mut self.slots[id.slot as usize];
         if place.generation != id.generation {
@@ -64,10 +64,10 @@ impl<S: Copy> Slots<S> {
         place.operation.as_mut().map(|operation| (operation, &mut place.note))
     }
 
-    /// Takes out the operation `id`, which has ended.
+    /// Removes and returns the completed operation `id`.
     ///
     /// # Panics
-    /// When it is not under way: it would have ended twice.
+    /// Panics if the operation is not in flight, which means that it completed twice.
     pub(super) fn finish(&mut self, id: OperationId) -> Operation {
         let place = &mut self.slots[id.slot as usize];
         assert_eq!(place.generation, id.generation, "an operation completes once");

@@ -1,4 +1,4 @@
-//! Listening sockets: bound by the main thread, so that ports are known and errors are early, listening only when served.
+//! Listening sockets. The main thread binds them, so that ports are known and errors surface early; they listen only once the shard serves.
 
 use core::time::Duration;
 use std::io;
@@ -12,26 +12,26 @@ use super::tokens::OperationId;
 use crate::event::Listener;
 use crate::time::Mono;
 
-/// Connections that the kernel keeps ready to be accepted, on each socket.
+/// Length of each socket's accept queue.
 const BACKLOG: i32 = 1024;
 /// How long accepting pauses when the process or the system has no descriptor or memory left for a connection.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Bytes that the kernel takes for a connection and has not sent yet: it asks for more when half of them are left, and ten
-/// gigabits a second send that half in a fifth of a millisecond.
+/// Maximum number of unsent bytes that the kernel buffers for a connection. It asks for more when half are left, and at 10 Gbit/s that half
+/// is sent in 0.2 ms.
 const UNSENT_BYTES_MAX: i32 = 512 * 1024;
 
-/// A client that has been silent for so long is asked whether it is still there, and after each pause again. When it has missed all of
-/// these its connection ends: a machine that lost its power or its network says nothing itself.
+/// TCP keepalive: a connection that is idle for this long is probed, and again after each interval. It is closed if all probes are missed.
+/// This detects machines that lost power or network.
 const SILENT_BEFORE: Duration = Duration::from_secs(60);
 const SILENT_PAUSE: Duration = Duration::from_secs(10);
 const SILENT_RETRIES: u32 = 6;
 
-/// How often a port in use is asked for again, and after which pause.
+/// How often binding a port that is in use is retried, and the pause between attempts.
 const IN_USE_RETRIES: u32 = 60;
 const IN_USE_PAUSE: Duration = Duration::from_millis(25);
 
-/// A socket that is bound but does not listen: clients are refused until its shard serves.
+/// A socket that is bound but not listening. Clients are refused until its shard serves.
 #[derive(Debug)]
 pub struct BoundSocket {
     socket: Socket,
@@ -39,37 +39,37 @@ pub struct BoundSocket {
 }
 
 impl BoundSocket {
-    /// Binds `address` for one shard alone.
+    /// Binds `address` exclusively for one shard.
     ///
     /// # Errors
-    /// Those of `socket`, `setsockopt` and `bind`; `AddrInUse` when another program has the port.
+    /// Returns the errors of `socket`, `setsockopt` and `bind`, including `AddrInUse` if another program has the port.
     pub fn bind(address: SocketAddr) -> io::Result<Self> {
         Self::bind_with(address, false)
     }
 
-    /// Binds `address` once for each of `shards` shards (`SO_REUSEPORT`): the kernel spreads clients over those that
-    /// listen. For port 0 the first gets any free port, and the others get the same one.
+    /// Binds `address` once for each of `shards` shards (`SO_REUSEPORT`), so that the kernel spreads clients over the listening sockets.
+    /// For port 0, the first socket gets any free port and the others get the same one.
     ///
     /// # Errors
-    /// Those of `socket`, `setsockopt` and `bind`; `AddrInUse` when another program listens on the port.
+    /// Returns the errors of `socket`, `setsockopt` and `bind`, including `AddrInUse` if another program listens on the port.
     pub fn bind_shared(address: SocketAddr, shards: usize) -> io::Result<Vec<Self>> {
-        // A stranger who shares its port as well would be let in by SO_REUSEPORT, and would get half of our clients.
+        // Bind exclusively first: another program that also uses SO_REUSEPORT would otherwise share the port and get half of our clients.
         let alone = Self::bind_alone(address)?;
         let address = alone.address;
         drop(alone);
         (0..shards).map(|_| Self::bind_with(address, true)).collect()
     }
 
-    /// Where clients connect; the real port where 0 was asked for.
+    /// Returns the bound address, with the actual port if port 0 was requested.
     pub const fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// As [`bind`](Self::bind), and waits for the port a while if it is in use: the kernel gives the sockets of a killed broker
-    /// back only when its ring's last operation has ended.
+    /// Like [`bind`](Self::bind), but retries for a while if the port is in use. The kernel releases the sockets of a killed broker only
+    /// after its ring's last operation has finished.
     ///
     /// # Errors
-    /// The same.
+    /// Returns the same errors as `bind`.
     pub fn bind_alone(address: SocketAddr) -> io::Result<Self> {
         for _ in 0..IN_USE_RETRIES {
             match Self::bind_with(address, false) {
@@ -89,7 +89,7 @@ impl BoundSocket {
             socket.set_reuse_port(true)?;
         }
         if address.is_ipv6() {
-            // [::] is every address of the host, those of IPv4 too.
+            // [::] means every address of the host, including IPv4.
             socket.set_only_v6(!address.ip().is_unspecified())?;
         }
         // Accepted connections inherit all of this from their listener.
@@ -102,19 +102,19 @@ impl BoundSocket {
     }
 }
 
-/// Frames leave at once, and few bytes wait in front of them.
+/// Tunes the socket for low latency: frames are sent immediately, and few bytes queue ahead of them.
 pub(super) fn ready_for_small_frames(socket: &Socket) -> io::Result<()> {
     socket.set_tcp_nodelay(true)?;
     bound_unsent(socket)
 }
 
-/// Lets the kernel take no more for a connection than what keeps its peer busy. Otherwise it takes megabytes of answers for
-/// a client that reads none, which nobody accounts for, and the next answer is read from disk for it.
+/// Limits the kernel's unsent bytes for a connection to what keeps the peer busy. Otherwise the kernel buffers megabytes of unaccounted
+/// responses for a client that is not reading, and further responses are read from disk for it.
 #[expect(unsafe_code, reason = "an option that no safe wrapper knows")]
 fn bound_unsent(socket: &Socket) -> io::Result<()> {
     let value: libc::c_int = UNSENT_BYTES_MAX;
     let (option, length) = ((&raw const value).cast(), size_of_val(&value) as libc::socklen_t);
-    // SAFETY: the descriptor is open, and `option` points to `length` bytes that live on.
+    // SAFETY: the descriptor is open, and `option` points to `length` bytes that outlive the call.
     let outcome = unsafe {
         libc::setsockopt(socket.as_raw_fd(), libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, option, length)
     };
@@ -124,19 +124,19 @@ fn bound_unsent(socket: &Socket) -> io::Result<()> {
 /// The sockets that one shard listens on.
 #[derive(Debug, Default)]
 pub struct Sockets {
-    /// Its share of the port that all shards have in common.
+    /// The shard's socket on the port shared by all shards.
     pub shared: Option<BoundSocket>,
-    /// Its own port.
+    /// The shard's own port.
     pub own: Option<BoundSocket>,
-    /// Its own port for other nodes.
+    /// The shard's own port for other nodes.
     pub peer: Option<BoundSocket>,
-    /// Its share of the port for Kafka clients.
+    /// The shard's socket on the shared port for Kafka clients.
     pub kafka: Option<BoundSocket>,
-    /// Its share of the port for those that encrypt.
+    /// The shard's socket on the shared port for Kafka clients that use TLS.
     pub kafka_tls: Option<BoundSocket>,
 }
 
-/// The listening sockets of a shard, and the accept under way on each.
+/// The listening sockets of a shard, and the accept in flight on each.
 #[derive(Debug)]
 pub(super) struct Listeners {
     all: Vec<Listening>,
@@ -148,23 +148,23 @@ struct Listening {
     socket: Socket,
     protocol: Listener,
     state: Accepting,
-    /// The last accept failed: the next failure is no news.
+    /// The last accept failed, so the next failure is not reported again.
     failing: bool,
 }
 
-/// What a listening socket is doing.
+/// The accept state of a listening socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Accepting {
-    /// Waits to be started.
+    /// No accept is in flight.
     Idle,
-    /// The kernel has an accept.
+    /// An accept is in flight.
     UnderWay(OperationId),
     /// Descriptors or memory ran out.
     PausedUntil(Mono),
 }
 
 impl Listeners {
-    /// Starts to listen.
+    /// Starts listening on all sockets.
     pub(super) fn listen(sockets: Sockets) -> Result<Self, RingError> {
         let mut all = Vec::new();
         let Sockets { shared, own, peer, kafka, kafka_tls } = sockets;
@@ -186,7 +186,7 @@ impl Listeners {
         Ok(Self { all, closed: false })
     }
 
-    /// A socket on which an accept is to be started now, for [`started`](Self::started).
+    /// Returns a socket on which an accept should start now. The caller then calls [`started`](Self::started).
     pub(super) fn poll_start(&self, now: Mono) -> Option<(usize, RawFd)> {
         if self.closed {
             return None;
@@ -204,7 +204,7 @@ impl Listeners {
         self.all[listener].state = Accepting::UnderWay(operation);
     }
 
-    /// The accept on `listener` has completed. What its clients speak, unless it was closed meanwhile.
+    /// Records that the accept on `listener` completed. Returns the listener's protocol, or `None` if it has been closed.
     pub(super) fn completed(&mut self, listener: usize, succeeded: bool) -> Option<Listener> {
         let listening = &mut self.all[listener];
         listening.state = Accepting::Idle;
@@ -212,14 +212,14 @@ impl Listeners {
         (!self.closed).then_some(listening.protocol)
     }
 
-    /// Nothing can be accepted on `listener` for a while. Whether that is news.
+    /// Pauses accepting on `listener`. Returns whether this is the first failure in a row.
     pub(super) fn pause(&mut self, listener: usize, now: Mono) -> bool {
         let listening = &mut self.all[listener];
         listening.state = Accepting::PausedUntil(now + ACCEPT_PAUSE);
         !core::mem::replace(&mut listening.failing, true)
     }
 
-    /// When a pause ends.
+    /// Returns when the earliest pause ends.
     pub(super) fn deadline(&self) -> Option<Mono> {
         let pauses = self.all.iter().filter_map(|listening| match listening.state {
             Accepting::PausedUntil(end) if !self.closed => Some(end),
@@ -228,7 +228,7 @@ impl Listeners {
         pauses.min()
     }
 
-    /// Accepts no more. Gives the accepts under way, to be cancelled.
+    /// Stops accepting. Returns the in-flight accepts for the caller to cancel.
     pub(super) fn close(&mut self) -> Vec<OperationId> {
         self.closed = true;
         let under_way = self.all.iter().filter_map(|listening| match listening.state {
@@ -237,8 +237,8 @@ impl Listeners {
         });
         let under_way = under_way.collect();
         for listening in &self.all {
-            // Clients in the backlog are refused at once instead of waiting for the cancellation. The descriptor stays
-            // until the shard ends, because the accept may still name it.
+            // Refuse the clients in the backlog immediately instead of after the cancellation. The descriptor stays open until the shard
+            // stops, because the accept may still refer to it.
             let _ = listening.socket.shutdown(std::net::Shutdown::Both);
         }
         under_way

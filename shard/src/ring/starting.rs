@@ -1,4 +1,4 @@
-//! Effects become operations.
+//! Turns the host's effects into engine operations.
 
 use std::os::fd::AsRawFd;
 
@@ -18,7 +18,7 @@ use crate::inspection::{Inspected, InspectionRequest, Unsound};
 use crate::mailbox::SendError;
 
 impl<H: Host, N: Engine> Carrier<H, N> {
-    /// Starts what the host asked for, in order. What it asked for after `Stop` is dropped.
+    /// Starts the host's effects in order. Effects after `Stop` are dropped.
     pub(super) fn start_effects(&mut self) {
         let mut effects: Effects<H::Mail> = core::mem::take(&mut self.effects);
         while !effects.is_empty() {
@@ -27,10 +27,10 @@ impl<H: Host, N: Engine> Carrier<H, N> {
                     self.start(effect);
                 }
             }
-            // What could not be started was told at once, and may have been answered.
+            // An effect that could not start was reported immediately, and the host may have responded with more effects.
             effects.append(&mut self.effects);
         }
-        // Its memory serves the next turn.
+        // Reuse the allocation in the next iteration.
         self.effects = effects;
     }
 
@@ -123,7 +123,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
     fn mail(&mut self, to: ShardId, mail: H::Mail) {
         match self.mailbox.send(to, mail) {
             Ok(()) => {}
-            // It stopped; the node is stopping with it, and nobody waits for an answer.
+            // The target shard has stopped, so the node is stopping and no response is awaited.
             Err(SendError::Gone(_)) => {}
             Err(SendError::Full(_)) => panic!("mail to shard {to}, which has no room for it"),
         }
@@ -150,7 +150,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         }
     }
 
-    /// Starts the receives again that found no buffer: those lent this turn are back.
+    /// Restarts the receives that found no buffer, now that the buffers borrowed in this iteration have been returned.
     pub(super) fn start_starved(&mut self) {
         for id in self.connections.take_starved() {
             let connection = self.connections.get(id);
@@ -160,7 +160,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         }
     }
 
-    /// Keeps an accept under way on every socket that listens.
+    /// Keeps an accept in flight on every listening socket.
     pub(super) fn start_accepts(&mut self) {
         while let Some((listener, socket)) = self.listeners.poll_start(self.now.mono) {
             let accept = self.engine.start(Operation::Accept { listener, socket });

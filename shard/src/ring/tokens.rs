@@ -1,9 +1,9 @@
-//! What a completion says about itself: kind, slot and generation in 64 bits.
+//! Encodes the kind, slot and generation that identify a completion in 64 bits.
 
 use ringmain_wire::ids::ShardId;
 
-/// Names an operation in flight. The generation rises with every reuse of the slot, so that a completion that comes
-/// twice or too late is caught instead of ending a successor.
+/// Identifies an in-flight operation. The generation increases with every reuse of the slot, so a duplicate or late completion is detected
+/// instead of completing a later operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct OperationId {
     pub(super) slot: u32,
@@ -11,16 +11,16 @@ pub(super) struct OperationId {
     pub(super) generation: u32,
 }
 
-/// The `user_data` of a request, given back by its completion.
+/// The `user_data` of a request, which its completion returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Token {
-    /// Of an operation that holds memory.
+    /// The completion of an operation that owns memory.
     Operation(OperationId),
     /// Sent by another shard's ring: there is mail.
     Woken,
-    /// A wake-up for this shard did not get there.
+    /// A wake-up sent to the given shard was not delivered.
     WakeFailed(ShardId),
-    /// A cancellation came too late; what it was for completes by itself.
+    /// A cancellation came too late. Its target completes normally.
     CancelFailed,
 }
 
@@ -47,7 +47,7 @@ impl Token {
     }
 
     /// # Panics
-    /// On a value that [`encode`](Self::encode) never gave out.
+    /// Panics on a value that [`encode`](Self::encode) did not produce.
     pub(super) fn decode(user_data: u64) -> Self {
         let slot = u32::try_from(user_data & u64::from(u32::MAX)).expect("masked");
         let generation =

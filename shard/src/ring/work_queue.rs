@@ -1,9 +1,9 @@
-//! Jobs that a loop leaves for its threads, in the order of their coming.
+//! A FIFO queue of jobs that an event loop hands to its worker threads.
 
 use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
-/// Shared by a loop and the threads that work for it.
+/// A job queue shared by an event loop and its worker threads.
 #[derive(Debug)]
 pub(super) struct WorkQueue<J> {
     state: Mutex<State<J>>,
@@ -13,7 +13,7 @@ pub(super) struct WorkQueue<J> {
 #[derive(Debug)]
 struct State<J> {
     jobs: VecDeque<J>,
-    /// Threads that wait for a job.
+    /// Number of threads waiting for a job.
     idle: usize,
     closed: bool,
 }
@@ -30,7 +30,7 @@ impl<J> WorkQueue<J> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether there are more jobs than threads that wait for one.
+    /// Enqueues `job`. Returns whether there are now more jobs than idle threads.
     pub(super) fn push(&self, job: J) -> bool {
         let mut state = self.lock();
         state.jobs.push_back(job);
@@ -42,7 +42,7 @@ impl<J> WorkQueue<J> {
         jobs > idle
     }
 
-    /// Waits for the next job; none when it is closed.
+    /// Blocks until the next job is available. Returns `None` once the queue is closed.
     pub(super) fn next(&self) -> Option<J> {
         let mut state = self.lock();
         loop {
@@ -58,7 +58,7 @@ impl<J> WorkQueue<J> {
         }
     }
 
-    /// Lets go of the jobs that nobody has begun, and of the threads.
+    /// Discards the jobs that have not started and lets the threads exit.
     pub(super) fn close(&self) {
         let mut state = self.lock();
         state.closed = true;

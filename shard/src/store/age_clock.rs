@@ -1,5 +1,5 @@
-//! The wall clock as records age by it. One that was set by much counts only after a while: what retention takes on the word
-//! of a wrong clock never comes back.
+//! The wall clock used to compute the age of records. A large jump takes effect only after a delay, because records that retention deletes
+//! on the basis of a wrong clock are lost for good.
 
 use core::time::Duration;
 
@@ -7,29 +7,29 @@ use ringmain_wire::ids::TimestampMs;
 
 use crate::time::{Mono, Now};
 
-/// A clock that is set by more than this has to prove itself.
+/// A clock jump larger than this is not trusted immediately.
 const JUMP_MIN: Duration = Duration::from_secs(60 * 60);
-/// For so long. Time services and people put it right meanwhile.
+/// How long a jump is distrusted, which gives time services and operators a chance to correct it.
 const DOUBTED_FOR: Duration = Duration::from_secs(60 * 60);
 
-/// What is known of the wall clock.
+/// Tracks whether the wall clock can be trusted.
 #[derive(Debug, Default)]
 pub(super) struct AgeClock {
-    /// When it was right last.
+    /// The last trusted reading.
     believed: Option<Now>,
-    /// The broker was last there at this time, by the clock of then.
+    /// The wall-clock time at which the broker last wrote before this run.
     last_seen: Option<TimestampMs>,
-    /// Since when it says something else than what has passed.
+    /// Since when the wall clock has disagreed with the elapsed monotonic time.
     doubted_since: Option<Mono>,
 }
 
 impl AgeClock {
-    /// The broker wrote last at `time`. Asked for before the first [`read`](Self::read) only.
+    /// Records that the broker last wrote at `time`. Has an effect only before the first [`read`](Self::read).
     pub(super) fn set_last_seen(&mut self, time: TimestampMs) {
         self.last_seen = Some(time);
     }
 
-    /// The time by which records age now: never ahead of the wall clock.
+    /// Returns the current time for computing record ages. It is never ahead of the wall clock.
     pub(super) fn read(&mut self, now: Now) -> TimestampMs {
         let first = Now { wall: self.last_seen.unwrap_or(now.wall), ..now };
         let believed = *self.believed.get_or_insert(first);

@@ -1,8 +1,8 @@
-//! By when records of compacted topics lie in a closed segment, where they can be compacted: after `segment.ms`, however few others
-//! have come since.
+//! Ensures that records of compacted topics reach a closed segment, where they can be compacted, after `segment.ms`, however few records
+//! follow them.
 //!
-//! It is looked for what is due whenever it is looked for what to compact. Settling takes it a few partitions at a time, beside the
-//! windows that make room in the log.
+//! The check runs with every scan for partitions to compact. Due partitions are flushed a few at a time, in addition to the flush cycles
+//! that free log space.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,34 +12,34 @@ use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 use super::{PartitionLimits, Resident, Store};
 use crate::partition::tail::TailBatch;
 
-/// Partitions that settling takes at a time. While it does, the log gives nothing back.
+/// Number of due partitions flushed at a time. No log space is freed while they are flushed.
 const AT_A_TIME: usize = 64;
 
-/// When the oldest record came of each segment that was begun by this start and not compacted yet, by the segment's base.
+/// Arrival time of the oldest record of each uncompacted segment started in this run, by base offset.
 #[derive(Debug, Default)]
 pub(super) struct Arrivals(BTreeMap<Offset, TimestampMs>);
 
-/// Partitions with records that are due.
+/// Partitions with records that are due to be flushed because of their age.
 #[derive(Debug, Default)]
 pub(super) struct Aged(BTreeSet<PartitionId>);
 
-/// What the age of records is told by.
+/// The reference times for computing the age of records.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Clock {
-    /// The time that it is.
+    /// The current time.
     pub(super) now: TimestampMs,
-    /// When this start looked first: what it found had come by then.
+    /// The time of the first check in this run. All recovered records had arrived by then.
     pub(super) began: TimestampMs,
 }
 
 impl Arrivals {
-    /// A segment is begun with a batch that came then; `oldest` is the first one that is still there.
+    /// Records a new segment whose first batch arrived at `came`. `oldest` is the base of the oldest remaining segment.
     pub(super) fn begin(&mut self, base: Offset, came: TimestampMs, oldest: Offset) {
         self.forget_below(oldest);
         self.0.insert(base, came);
     }
 
-    /// What lies below this offset was compacted, or is gone.
+    /// Drops the entries below `offset`, whose segments were compacted or deleted.
     pub(super) fn forget_below(&mut self, offset: Offset) {
         self.0 = self.0.split_off(&offset);
     }
@@ -50,20 +50,20 @@ impl Aged {
         self.0.is_empty()
     }
 
-    /// The next few.
+    /// Removes and returns the next few partitions.
     pub(super) fn take(&mut self) -> Vec<PartitionId> {
         core::iter::from_fn(|| self.0.pop_first()).take(AT_A_TIME).collect()
     }
 }
 
 impl Clock {
-    /// Whether what came then has come so long ago. A time that is still to come was told by a clock that was put right since.
+    /// Returns whether `came` is at least `age_ms` ago. A time in the future stems from a clock that has since been corrected.
     fn is_past(self, came: TimestampMs, age_ms: u64) -> bool {
         let came = if came > self.now { self.began } else { came };
         u64::try_from(self.now.get().saturating_sub(came.get())).is_ok_and(|passed_ms| passed_ms >= age_ms)
     }
 
-    /// When a batch came. Of one that a former start took the records tell it.
+    /// Returns when a batch arrived. For a batch from a previous run, this is taken from its record timestamps.
     pub(super) fn arrival(self, batch: &TailBatch) -> TimestampMs {
         let told = Some(batch.max_timestamp).filter(|time| time.get() >= 0);
         batch.arrived.unwrap_or_else(|| told.map_or(self.began, |time| time.min(self.began)))
@@ -71,14 +71,14 @@ impl Clock {
 }
 
 impl PartitionLimits {
-    /// Milliseconds after which records of a compacted partition lie in a closed segment.
+    /// Returns the time in milliseconds within which records of a compacted partition must reach a closed segment.
     fn closed_within_ms(&self) -> Option<u64> {
         self.compaction.map(|compaction| compaction.lag_max_ms.min(self.segment_ms))
     }
 }
 
 impl Resident {
-    /// Whether it has records in no closed segment that should lie in one by now.
+    /// Returns whether the partition has records that should be in a closed segment by now but are not.
     pub(super) fn is_aged(&self, clock: Clock, aborted_kept: usize) -> bool {
         if self.has_aborted_unclosed(aborted_kept) {
             return true;
@@ -91,7 +91,7 @@ impl Resident {
         came.is_some_and(|came| clock.is_past(came, within_ms))
     }
 
-    /// Whether one of these closed segments has records that should be compacted by now (`max.compaction.lag.ms`).
+    /// Returns whether one of these closed segments has records that are overdue for compaction (`max.compaction.lag.ms`).
     pub(super) fn is_late(&self, extents: &[SegmentExtent], clock: Clock) -> bool {
         let (Some(compaction), Some(within_ms)) = (self.limits.compaction, self.limits.closed_within_ms())
         else {
@@ -100,7 +100,7 @@ impl Resident {
         let compacted_upto = self.partition.segments().compacted_upto();
         let first = extents.iter().find(|extent| extent.end > compacted_upto);
         first.is_some_and(|extent| {
-            // Of a segment that a former start wrote only that is known: nothing had waited for longer than that.
+            // For a segment from a previous run, all that is known is that no record had waited longer than `within_ms`.
             let at_least = || TimestampMs(extent.created.get().saturating_sub_unsigned(within_ms));
             let came = self.arrivals.0.get(&extent.base).copied().unwrap_or_else(at_least);
             clock.is_past(came, compaction.lag_max_ms)
@@ -109,7 +109,7 @@ impl Resident {
 }
 
 impl Store {
-    /// Closes segments that are old enough, and has records settled that should be in one.
+    /// Closes segments that are old enough, and schedules a flush of records that should be in a segment.
     pub(super) fn look_for_aged(&mut self, clock: Clock) {
         let aborted_kept = self.aborted_kept();
         let is_free = |here: &&Resident| {

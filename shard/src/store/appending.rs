@@ -1,4 +1,4 @@
-//! Batches of producers, into the log group that is being gathered.
+//! Appends produced batches to the commit group that is being gathered.
 
 use crate::reason::Reason;
 use ringmain_wal::commit::AppendOptions;
@@ -13,8 +13,8 @@ use super::pending::PendingKind;
 use super::{Appended, Marked, ProduceOutcome, Slot, Store, Terms, Ticket, Until, code_of, resident};
 
 impl Store {
-    /// Appends a batch that passed [`check_produced`](ringmain_wire::batch::check_produced); `header` is its header. With
-    /// an `append_time` that is the time of all its records, whatever their producer said.
+    /// Appends a batch that passed [`check_produced`](ringmain_wire::batch::check_produced); `header` is its header. If given,
+    /// `append_time` overrides the producer's timestamps of all records.
     pub fn produce(
         &mut self,
         id: PartitionId,
@@ -27,8 +27,8 @@ impl Store {
         self.produce_on(terms, id, (header, batch), append_time, ticket)
     }
 
-    /// The same on other terms. A batch that is there is answered as such, whatever there is room for. Only then comes its sequence:
-    /// clients take a gap for lost records, and what they do about that may store others twice.
+    /// Like `produce`, with explicit terms. A duplicate is reported as such regardless of capacity. A sequence gap is reported only after
+    /// the capacity checks, because clients treat a gap as lost records and their recovery may store other records twice.
     pub fn produce_on(
         &mut self,
         Terms { until, newcomers, enrolled }: Terms,
@@ -37,7 +37,7 @@ impl Store {
         append_time: Option<TimestampMs>,
         ticket: Option<Ticket>,
     ) -> ProduceOutcome {
-        // Nobody would be told what became of it.
+        // The outcome of the append could never be reported.
         if self.failed || self.abandoned {
             let code = if self.failed { Reason::StorageFailed } else { Reason::ShuttingDown };
             return ProduceOutcome::Refused(code);
@@ -60,14 +60,14 @@ impl Store {
                 return self.answer_duplicate(slot, batch.base_offset, batch.next_offset, (until, ticket));
             }
             Admission::Refused(code) if !is_gap(code) => return ProduceOutcome::Refused(code),
-            // It would wait behind what waits already, and nobody knows for how long.
+            // The batch would queue behind the stalled writes for an unknown time.
             _ if is_held_up => return ProduceOutcome::Refused(Reason::DiskFull),
             _ => {}
         }
-        // Readers wait for a marker, and deleting topics gives room back.
+        // Markers are urgent because readers wait for them, and metadata because deleting topics frees space.
         let is_urgent = id == PartitionId::METADATA || header.is_control();
         if batch.len() > self.config.gathered_bytes_max && !is_urgent {
-            // There is never room for it, however long its producer waits.
+            // The batch can never fit, however long the producer waits.
             return ProduceOutcome::Refused(Reason::MessageTooLarge);
         }
         if let Some(code) = self.pressure(is_urgent, batch.len()) {
@@ -86,9 +86,9 @@ impl Store {
             Admission::Refused(code) => return ProduceOutcome::Refused(code),
             Admission::Duplicate(_) => unreachable!("answered above"),
         };
-        // Nothing is shown before what stands in front of it.
+        // A batch must not become visible before the batches preceding it.
         let is_behind_synced = here.synced_upto > here.partition.high_watermark();
-        // And what a transaction commits must outlast a power cut, as its other records do.
+        // Transactional records are always synced: a commit must survive a power failure, like the transaction's other records.
         let flush =
             here.limits.flush_of(is_replicated).filter(|_| !is_behind_synced && !header.is_transactional());
         let options = AppendOptions { append_time, flush };
@@ -131,10 +131,11 @@ impl Store {
         }
     }
 
-    /// Ends a transaction in a partition. There is room for that where there is none for records, unless the disk is full.
+    /// Appends the marker that ends a transaction in a partition. Markers are accepted even when there is no capacity for records, unless
+    /// the disk is full.
     ///
     /// # Errors
-    /// Why nothing was appended; [`Reason::TimedOut`] where the same marker is there and not committed yet.
+    /// Returns the reason why nothing was appended: [`Reason::TimedOut`] if the same marker is already there but not yet committed.
     pub fn mark(
         &mut self,
         id: PartitionId,
@@ -176,7 +177,7 @@ impl Store {
         let here = resident(&mut self.residents, slot);
         let appended = Appended { base_offset, log_start: here.partition.log_start(), duplicate: true };
         if next_offset <= here.partition.high_watermark() {
-            // Its first copy was not answered either. The producer asks again, until there are enough.
+            // The original was not acknowledged either. The producer retries until enough replicas have the batch.
             let lacks_copies = here.partition.is_replicated() && next_offset > here.answered;
             if lacks_copies && until == Until::Committed {
                 return ProduceOutcome::Refused(Reason::TimedOut);
@@ -201,7 +202,7 @@ impl Store {
     }
 }
 
-/// Whether a batch is refused because those in front of it are missing.
+/// Returns whether `code` means that earlier batches of the producer are missing.
 const fn is_gap(code: Reason) -> bool {
     matches!(code, Reason::OutOfOrderSequence | Reason::UnknownProducer)
 }

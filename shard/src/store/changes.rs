@@ -1,4 +1,4 @@
-//! What happens to whole partitions: they go, their suffix is cut, their prefix is let go. The log knows first.
+//! Changes to whole partitions: removal, truncation and advancing the log start offset. Each is recorded in the log first.
 
 use crate::reason::Reason;
 use ringmain_wal::commit::PartitionChange;
@@ -13,8 +13,8 @@ use super::removal::Void;
 use super::{Store, Ticket, code_of, resident};
 
 impl Store {
-    /// Forgets a partition. Whoever waits for it is told that it is unknown. The log is told too, so that replay can
-    /// forget it; what is in the log already means nothing any more, also where the partition comes back.
+    /// Removes a partition and fails its waiting requests as unknown. The removal is logged so that replay drops the partition. Its earlier
+    /// log entries are void, even if the partition is recreated.
     pub fn remove<M>(&mut self, id: PartitionId, effects: &mut Effects<M>) {
         let Some(slot) = self.slots.remove(&id) else { return };
         let tickets = self.pending.cut(slot, None);
@@ -31,7 +31,7 @@ impl Store {
             let segments =
                 named.chain(begun).chain(self.compaction.begun(id)).chain(self.sharing.begun(id)).collect();
             let strays = gone.partition.segments().strays().to_vec();
-            // Its directory may be there although nothing is known to lie in it.
+            // The directory may exist even if no file is known to be in it.
             self.removal.promise(sequence, Void::Partition { id, segments, strays });
         }
         self.settling.leaving.push(gone.partition.into_tail());
@@ -39,21 +39,20 @@ impl Store {
         self.free.push(slot);
     }
 
-    /// Where truncation at `offset` really cuts: batches are never split. None when the batch that holds `offset` lies
-    /// only in a segment: [`find_batch`](Self::find_batch) finds it.
+    /// Returns the batch boundary at which a truncation at `offset` would cut, since batches are never split. Returns `None` if the batch
+    /// that holds `offset` is only in a segment; [`find_batch`](Self::find_batch) finds it there.
     ///
     /// # Errors
-    /// When the partition is unknown.
+    /// Returns an error if the partition is unknown.
     pub fn cut_at(&self, id: PartitionId, offset: Offset) -> Result<Option<Offset>, Reason> {
         let partition = self.partition(id).ok_or(Reason::UnknownTopicOrPartition)?;
         Ok(partition.cut_at(offset))
     }
 
-    /// Drops the suffix of a partition from `end` on, where a batch begins. The entry is in the log before anything that
-    /// is appended afterwards.
+    /// Truncates a partition at `end`, which must be a batch boundary. The truncation is logged before any later append.
     ///
     /// # Errors
-    /// When the partition is unknown or the log takes no more.
+    /// Returns an error if the partition is unknown or the log accepts no more entries.
     pub fn truncate<M>(
         &mut self,
         id: PartitionId,
@@ -90,10 +89,10 @@ impl Store {
         Ok(())
     }
 
-    /// Lets the records below `offset` go once that is durable.
+    /// Advances the log start offset to `offset`. The records below it are deleted once the change is durable.
     ///
     /// # Errors
-    /// When the partition is unknown, `offset` lies above its high watermark, or the log takes no more.
+    /// Returns an error if the partition is unknown, `offset` is above its high watermark, or the log accepts no more entries.
     pub fn move_log_start(
         &mut self,
         id: PartitionId,

@@ -1,8 +1,8 @@
-//! Which partition is compacted next, and how what comes of it takes its place: one at a time, beside the loop.
+//! Chooses the next partition to compact and swaps in the results. One compaction runs at a time, in the background.
 //!
-//! A segment that was written anew has another name than those that it was made of. It is on stable storage before the store
-//! names it, and they go only when the log says durably that nothing rests on them. So a crash at any point leaves one or the
-//! other whole, and the next start removes what nobody names.
+//! A rewritten segment has a different name than its sources. It is on stable storage before the store references it, and the sources are
+//! removed only once the log durably records that nothing depends on them. A crash at any point therefore leaves either the sources or the
+//! result intact, and the next startup removes unreferenced files.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -22,72 +22,72 @@ use crate::partition::Partition;
 use crate::partition::transactions::AbortedSet;
 use crate::time::{Mono, Now};
 
-/// After a compaction that could not be, for want of room, descriptors or an executor.
+/// Backoff after a compaction that could not run for lack of disk space, descriptors or an executor.
 const REST: Duration = Duration::from_secs(60);
-/// Where records go by age, segments are joined whose newest records differ by one such part of it at most: what is old stays as long as
-/// anything that lies in its segment.
+/// With time-based retention, segments are merged only if their newest records differ by at most the retention time divided by this,
+/// because old records are kept as long as the newest one in their segment.
 const PARTS_OF_RETENTION: u64 = 8;
 
-/// What is compacted, and when it is looked again for what is to be.
+/// The running compaction, the candidates, and the time of the next scan.
 #[derive(Debug, Default)]
 pub(super) struct Compactions {
-    /// Some partition has asked for it.
+    /// Whether any partition may need compaction.
     is_wanted: bool,
     due: Option<Mono>,
-    /// What the last look found, the partition last that is to be next.
+    /// The partitions found by the last scan. The next to compact is last.
     candidates: Vec<PartitionId>,
-    /// When this start looked first.
+    /// The time of the first scan in this run.
     began: Option<TimestampMs>,
     under_way: Option<UnderWay>,
-    /// Partitions with a segment that cannot be read: not before the next start.
+    /// Partitions with an unreadable segment. They are skipped until the next restart.
     set_aside: BTreeSet<PartitionId>,
 }
 
 #[derive(Debug)]
 struct UnderWay {
     partition: PartitionId,
-    /// As it was when the compaction began: void if it has moved.
+    /// The partition's truncation count when the compaction began. The result is void if it has changed.
     truncations: u64,
-    /// What has still to be replaced, and by what.
+    /// The remaining source segments and their targets.
     groups: Vec<CompactionGroup>,
-    /// What was deleted below is forgotten.
+    /// Tombstones below this offset may be dropped.
     deletions_upto: Offset,
     only_aborted: bool,
-    /// Not even those go: only the files are others.
+    /// No records are dropped, not even aborted ones; the data only moves to other files.
     is_copy: bool,
     is_cancelled: bool,
 }
 
 impl Compactions {
-    /// A partition has new limits.
+    /// Enables compaction scans if `is_wanted`, for example after a partition's limits changed.
     pub(super) fn want(&mut self, is_wanted: bool) {
         self.is_wanted |= is_wanted;
     }
 
-    /// A partition begins anew: what could not be read of it is gone.
+    /// Makes a partition eligible again after it was reset, which removed its unreadable segments.
     pub(super) fn begin_anew(&mut self, partition: PartitionId) {
         self.set_aside.remove(&partition);
     }
 
-    /// A partition may be compacted from now on.
+    /// Makes a partition the next candidate.
     pub(super) fn add(&mut self, partition: PartitionId) {
         self.candidates.push(partition);
     }
 
-    /// Nothing can be compacted until then.
+    /// Suspends compaction until `until`.
     fn rest(&mut self, until: Mono) {
         self.candidates.clear();
         self.due = Some(until);
     }
 
-    /// When there is something to do although nothing happens.
+    /// Returns when compaction next has work to do without an external event.
     pub(super) fn deadline(&self) -> Option<Mono> {
         let is_free = self.is_wanted && self.under_way.is_none();
         let due = if self.candidates.is_empty() { self.due.unwrap_or_default() } else { Mono::default() };
         is_free.then_some(due)
     }
 
-    /// Whether this segment of `partition`, or any of its segments, is read or made.
+    /// Returns whether compaction is reading or writing the given segment of `partition`, or any of its segments if `base` is `None`.
     pub(super) fn works_on(&self, partition: PartitionId, base: Option<Offset>) -> bool {
         let is_in = |group: &CompactionGroup| {
             base.is_none_or(|base| group.sources.iter().any(|source| source.base == base))
@@ -96,7 +96,7 @@ impl Compactions {
         under_way.any(|under_way| base.is_none() || under_way.groups.iter().any(is_in))
     }
 
-    /// The names of what may have been begun for a partition.
+    /// Returns the names of the target segments that may already exist for a partition.
     pub(super) fn begun(&self, partition: PartitionId) -> Vec<SegmentName> {
         let under_way = self.under_way.iter().filter(|under_way| under_way.partition == partition);
         under_way.flat_map(|under_way| under_way.groups.iter().map(|group| group.target)).collect()
@@ -104,12 +104,12 @@ impl Compactions {
 }
 
 impl Store {
-    /// Between two looks for partitions to be compacted.
+    /// Returns the interval between scans for partitions to compact.
     pub const fn compaction_every(&self) -> Duration {
         self.config.upkeep.compaction_every
     }
 
-    /// Begins the compaction that is due, and ends the one that something waits for.
+    /// Starts a compaction if one is due, and cancels one that is void or blocks other work.
     pub(super) fn compact<M>(&mut self, now: Now, effects: &mut Effects<M>) {
         if self.is_compaction_void()
             && let Some(under_way) = &mut self.compaction.under_way
@@ -136,8 +136,8 @@ impl Store {
                 self.compaction.candidates = self.dirty_partitions(clock);
             }
         }
-        // What is written anew needs room before what it was made of gives any back, on the disk and in the log, where the state of its
-        // partition goes with every segment.
+        // A rewrite needs space before its sources free any: on disk, and in the log, where the partition's state is written with every
+        // segment.
         if self.is_disk_full() || self.lacks_log(false, self.commit.gathered_bytes()) {
             return self.compaction.candidates.clear();
         }
@@ -161,31 +161,31 @@ impl Store {
         }
     }
 
-    /// All copies of a replicated partition hold its log below this offset: what was deleted there is forgotten in its time. It may go
-    /// back, when a copy begins anew.
+    /// Records that all replicas of a partition have its log below `offset`, so tombstones there may be dropped when they expire. The
+    /// offset may move back when a replica is reset.
     pub fn note_held_by_all(&mut self, id: PartitionId, offset: Offset) {
         if let Some(&slot) = self.slots.get(&id) {
             super::resident(&mut self.residents, slot).held_by_all = offset;
         }
     }
 
-    /// Word of the compaction under way.
+    /// Handles a progress report from the running compaction.
     ///
     /// # Panics
-    /// When none is.
+    /// Panics if no compaction is running.
     pub fn handle_compacted<M>(&mut self, now: Now, compacted: Compacted, effects: &mut Effects<M>) {
         let Compacted { partition: id, news } = compacted;
         match news {
             CompactionNews::Written(replacement) => {
                 let takes_too_much = self.takes_too_much();
-                // That room is for the entries that let files of the log go: without them nothing goes on here.
+                // The remaining log space is reserved for the entries that free log files; without them the shard would stall.
                 let lacks_log = self.lacks_log(true, self.commit.gathered_bytes());
                 let under_way = self.compaction.under_way.as_mut().expect("a compaction is under way");
                 let group = under_way.groups.remove(0);
                 let is_void = under_way.is_cancelled || takes_too_much || lacks_log;
                 if is_void || !self.replace(id, *replacement, effects) {
                     self.remove_begun(id, vec![group.target]);
-                    // What follows rests on what could not be replaced.
+                    // The remaining groups depend on the one that could not be replaced.
                     if let Some(under_way) = &mut self.compaction.under_way
                         && !core::mem::replace(&mut under_way.is_cancelled, true)
                     {
@@ -202,7 +202,7 @@ impl Store {
         }
     }
 
-    /// Removes what was written and is not named. With its partition it goes anyway.
+    /// Removes target segments that were written but never referenced. Those of a removed partition are removed with it.
     fn remove_begun(&mut self, id: PartitionId, begun: Vec<SegmentName>) {
         if !begun.is_empty() && self.partition(id).is_some() {
             self.removal.remove(Void::Segments(id, begun));
@@ -213,7 +213,7 @@ impl Store {
         let (path, problem) = match result {
             Ok(()) => {
                 self.counters.compactions += 1;
-                // There may be more: what there was no room for.
+                // More may remain that did not fit into this pass.
                 return self.compaction.add(id);
             }
             Err(Obstacle::Cancelled) => return,
@@ -222,7 +222,7 @@ impl Store {
                 self.counters.compactions_failed += 1;
                 return self.compaction.rest(now + REST);
             }
-            // What was read may be void, and its file gone for good reason.
+            // The source may have become obsolete, and its file may have been removed legitimately.
             Err(_) if is_void => return,
             Err(Obstacle::Damaged { path, position, reason }) => {
                 self.damaged.insert(id);
@@ -235,7 +235,7 @@ impl Store {
         self.note_fault(id, path, problem);
     }
 
-    /// Names a segment that was written anew in place of its sources. False where they have changed meanwhile.
+    /// Replaces source segments with their rewritten segment. Returns false if the sources have changed meanwhile.
     fn replace<M>(&mut self, id: PartitionId, replacement: Replacement, effects: &mut Effects<M>) -> bool {
         let Replacement { sources, segment, index, compacted_upto, forgotten_upto } = replacement;
         let truncations = self.compaction.under_way.as_ref().map(|under_way| under_way.truncations);
@@ -248,9 +248,9 @@ impl Store {
         {
             return false;
         }
-        // At once: what is read from now on lacks them.
+        // Record this immediately: reads from now on lack the dropped records.
         partition.note_forgotten(forgotten_upto);
-        // Their records went with a pass before this one: nobody reads them any more.
+        // The records of these transactions were dropped in an earlier pass, so they are no longer read.
         partition.forget_aborted(forgotten_upto);
         if !only_aborted {
             super::resident(&mut self.residents, slot).arrivals.forget_below(segment.end);
@@ -264,7 +264,7 @@ impl Store {
         self.upkeep.want(id, segment.base);
         let bytes: u64 = sources.iter().map(|source| source.bytes).sum();
         self.counters.compacted_away_bytes += bytes.saturating_sub(segment.bytes);
-        // Refused only when the log is being closed: then the next start finds the sources and does it again.
+        // This fails only while the log is closing. The next run then finds the sources and compacts them again.
         if let Ok(sequence) = self.log_state(id) {
             let names = sources.iter().map(SegmentExtent::name).collect();
             self.removal.promise(sequence, Void::Segments(id, names));
@@ -272,7 +272,7 @@ impl Store {
         true
     }
 
-    /// Whether the compaction under way can come to nothing, or keeps something from being removed.
+    /// Returns whether the running compaction can no longer succeed, or blocks a removal.
     fn is_compaction_void(&self) -> bool {
         let under_way = self.compaction.under_way.as_ref().filter(|under_way| !under_way.is_cancelled);
         under_way.is_some_and(|under_way| {
@@ -286,8 +286,8 @@ impl Store {
         })
     }
 
-    /// Whether what the compaction under way leaves out is to stay by now: the topic keeps all records, or a copy has begun anew, which
-    /// may get what was deleted and then has to hear of the deletion.
+    /// Returns whether the running compaction drops records that must now be kept. That is so if the topic is no longer compacted, or if a
+    /// replica was reset, which may receive a deleted record and then needs its tombstone too.
     fn takes_too_much(&self) -> bool {
         let Some(under_way) = self.compaction.under_way.as_ref().filter(|under_way| !under_way.only_aborted)
         else {
@@ -301,13 +301,13 @@ impl Store {
         })
     }
 
-    /// What the age of records is told by.
+    /// Returns the reference times for computing the age of records.
     pub(super) fn clock(&mut self, now: Now) -> Clock {
         let now = self.retention.time(now);
         Clock { now, began: *self.compaction.began.get_or_insert(now) }
     }
 
-    /// Partitions of whose bytes enough were not compacted yet, or some for too long: these and those with the largest part last.
+    /// Returns the partitions that are dirty enough or overdue. The overdue and the dirtiest ones come last.
     fn dirty_partitions(&self, clock: Clock) -> Vec<PartitionId> {
         let dirty = self.residents.iter().flatten().filter_map(|here| {
             let purge = || here.purgeable(self.aborted_kept()).map(|_| (true, 0));
@@ -321,8 +321,8 @@ impl Store {
         dirty.into_iter().map(|(_, id)| id).collect()
     }
 
-    /// What is to be compacted of a partition, if that is due, and how urgent it is: whether it is late, and how much of a million bytes
-    /// is new.
+    /// Returns the segments to compact, if compaction is due, and the urgency: whether it is overdue, and the dirty ratio in parts per
+    /// million.
     fn compactable<'a>(
         &self,
         here: &'a Resident,
@@ -330,7 +330,7 @@ impl Store {
     ) -> Option<(&'a [SegmentExtent], (bool, u32))> {
         let (partition, limits) = (&here.partition, here.limits.compaction?);
         let compacted_upto = partition.segments().compacted_upto();
-        // Most are compacted to their end.
+        // Fast path: most partitions are fully compacted.
         partition.segments().extents().last().filter(|last| last.end > compacted_upto)?;
         let extents = old_enough(partition, &here.limits, clock.now);
         let parts = dirty_parts(extents, compacted_upto);
@@ -349,7 +349,7 @@ impl Store {
             && extents.iter().all(is_free)
     }
 
-    /// That a partition's aborted records go and no others, if that is due.
+    /// Returns a request that drops only a partition's aborted records, if that is due.
     fn purge_of(&self, id: PartitionId, clock: Clock) -> Option<CompactionRequest> {
         let here = self.residents[self.slots.get(&id)?.0].as_ref()?;
         let extents =
@@ -357,16 +357,16 @@ impl Store {
         let alone =
             |extent: &SegmentExtent| CompactionGroup { sources: vec![*extent], target: next_name(extent) };
         let request = self.request_for(here, extents.iter().map(alone).collect(), clock)?;
-        // So no keys are read.
+        // With nothing left to compact, no keys are read.
         Some(CompactionRequest { only_aborted: true, compacted_upto: extents.last()?.end, ..request })
     }
 
-    /// Segments in shared files that are being emptied.
+    /// Returns the partition's segments in linked files that are being emptied.
     fn copyable(&self, here: &Resident) -> Option<Vec<SegmentExtent>> {
         self.sparse.segments_of(&here.partition).filter(|it| self.can_write_anew(&here.partition, it))
     }
 
-    /// That segments get files of their own, with all that they hold, where little is needed of those that they share.
+    /// Returns a request that copies segments, unchanged, out of mostly unused linked files into files of their own.
     fn copy_of(&self, id: PartitionId, clock: Clock) -> Option<CompactionRequest> {
         let here = self.residents[self.slots.get(&id)?.0].as_ref()?;
         let extents = self.copyable(here)?;
@@ -375,7 +375,7 @@ impl Store {
         Some(CompactionRequest { only_aborted: true, aborted, compacted_upto, ..request })
     }
 
-    /// The compaction of a partition, if that is due.
+    /// Returns a request to compact a partition, if that is due.
     fn compaction_of(&self, id: PartitionId, clock: Clock) -> Option<CompactionRequest> {
         let here = self.residents[self.slots.get(&id)?.0].as_ref()?;
         let (extents, _) = self.compactable(here, clock)?;
@@ -413,7 +413,7 @@ impl Store {
     }
 }
 
-/// The oldest segments up to the first that grows, or that has a record which is too young to be replaced or not stable.
+/// Returns the oldest segments, up to the first one that is open or has a record that is unstable or too young to compact.
 fn old_enough<'a>(
     partition: &'a Partition,
     limits: &PartitionLimits,
@@ -432,13 +432,12 @@ fn old_enough<'a>(
     &extents[..end.unwrap_or(extents.len())]
 }
 
-/// The time of a segment's newest record, or of its file where no record has one.
+/// Returns the timestamp of a segment's newest record, or its creation time if no record has a timestamp.
 const fn newest_of(extent: &SegmentExtent) -> TimestampMs {
     if extent.max_timestamp.get() < 0 { extent.created } else { extent.max_timestamp }
 }
 
-/// How much of a million of their bytes lies in segments that were not compacted, or not to their end; something, if there is
-/// any.
+/// Returns the fraction of bytes in segments that are not fully compacted, in parts per million, rounded up.
 fn dirty_parts(extents: &[SegmentExtent], compacted_upto: Offset) -> u32 {
     let dirty = extents.iter().filter(|extent| extent.end > compacted_upto);
     let dirty: u128 = dirty.map(|extent| u128::from(extent.bytes)).sum();
@@ -446,14 +445,15 @@ fn dirty_parts(extents: &[SegmentExtent], compacted_upto: Offset) -> u32 {
     (dirty * 1_000_000).div_ceil(all.max(1)) as u32
 }
 
-/// What a segment is called once it is written anew.
+/// Returns the name that a segment gets when it is rewritten.
 const fn next_name(extent: &SegmentExtent) -> SegmentName {
     SegmentName { base: extent.base, revision: extent.revision + 1, is_shared: false }
 }
 
-/// Neighbours that fit one segment together and go at about the same time, each group under the next revision of its first.
+/// Groups adjacent segments that fit into one segment and expire at about the same time. Each group's target is the next revision of its
+/// first segment.
 fn group(extents: &[SegmentExtent], limits: &PartitionLimits) -> Vec<CompactionGroup> {
-    // Counted from a fixed time, so that joining them over and over gets no further.
+    // Spans are aligned to a fixed origin, so repeated merging cannot widen them.
     let span_of = |extent: &SegmentExtent| {
         limits.retention_ms.map(|age_ms| {
             let span_ms = i64::try_from(age_ms / PARTS_OF_RETENTION).unwrap_or(i64::MAX).max(1);

@@ -1,4 +1,4 @@
-//! What leaves as a log group, and what its durability sets off.
+//! Starts the writes of commit groups and applies their entries once they are durable.
 
 use ringmain_wal::commit::GroupWrite;
 use ringmain_wal::group::{EntryKind, Sequence};
@@ -14,7 +14,7 @@ use super::token::StoreToken;
 use super::{Appended, Completion, Resident, Store, resident};
 
 impl Store {
-    /// Lets gathered groups go ahead of [`finish_turn`](Self::finish_turn), which does so too, behind all else.
+    /// Starts writing the gathered commit groups early. [`finish_turn`](Self::finish_turn) also does so, but after all its other work.
     pub fn let_groups_go<M>(&mut self, now: Now, effects: &mut Effects<M>) {
         if self.failed || self.abandoned || self.commit.gathered_bytes() == 0 {
             return;
@@ -58,8 +58,8 @@ impl Store {
                     }
                     self.tail_bytes += charge;
                 }
-                // In memory its newer copy takes its place at once; the log keeps the older one until this is durable,
-                // because nothing is recycled before the window ends.
+                // The relogged batch replaces the old one in memory immediately. The log keeps the old one until this one is durable,
+                // because no file is recycled before the flush cycle ends.
                 PendingKind::Carried { base_offset } => {
                     let Resident { partition, limits, .. } = resident(&mut self.residents, entry.slot);
                     contents.add(bytes.len(), limits);
@@ -90,7 +90,7 @@ impl Store {
         self.under_way.begin(group.sequence, operation, now.mono, effects);
     }
 
-    /// The log's marks may have moved.
+    /// Handles a possible advance of the log's durable and written positions.
     pub(super) fn handle_marks<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         while let Some(mark) = self.commit.poll_durable() {
             self.handle_durable(mark, now, effects);
@@ -100,7 +100,7 @@ impl Store {
         }
     }
 
-    /// Everything up to group `stored` is written: what counts then is shown, and whoever waited for that is answered.
+    /// Handles that all commit groups up to `stored` are written. Batches that need no sync become visible and are acknowledged.
     fn handle_stored(&mut self, stored: Sequence, now: Mono) {
         for batch in self.pending.take_stored(stored) {
             let partition = &mut resident(&mut self.residents, batch.slot).partition;
@@ -122,7 +122,7 @@ impl Store {
         }
     }
 
-    /// Everything up to group `mark` is on stable storage: partitions show it, and whoever waited is answered.
+    /// Handles that all commit groups up to `mark` are on stable storage. Their batches become visible and are acknowledged.
     pub(super) fn handle_durable<M>(&mut self, mark: Sequence, now: Mono, effects: &mut Effects<M>) {
         while let Some(group) = self.pending.pop_durable(mark) {
             for entry in group.entries.iter().filter(|entry| !entry.cut) {
@@ -142,7 +142,7 @@ impl Store {
             && sequence <= mark
         {
             self.writing.pop_front();
-            // Marks advance in order, so nothing is under way on the files before this one.
+            // The durable LSN advances in order, so no write is in flight on earlier files.
             for old in core::mem::replace(&mut self.file_oldest, file)..file {
                 let operation = FileOperation::Close { file: FileId(old) };
                 effects.push(Effect::File { token: StoreToken::Tidy.encode(), operation });
@@ -183,7 +183,7 @@ impl Store {
                         self.reading.forget(id, Some(extent.base), effects);
                     }
                     let names = gone.iter().map(SegmentExtent::name).collect();
-                    // Some may end below the log start only because of a truncation that is not durable yet.
+                    // Some segments may end below the log start only because of a truncation that is not durable yet.
                     let void_with = truncated.map_or(sequence, |truncated| truncated.max(sequence));
                     self.removal.promise(void_with, Void::Segments(id, names));
                 }

@@ -1,4 +1,4 @@
-//! The outcome of a file operation goes to the part of the store that asked for it.
+//! Routes the result of a file operation to the part of the store that requested it.
 
 use super::Store;
 use super::token::StoreToken;
@@ -7,7 +7,7 @@ use crate::event::{FileError, FileOutcome};
 use crate::time::Now;
 
 impl Store {
-    /// One of its file operations ended.
+    /// Handles the completion of one of the store's file operations.
     pub fn handle_file<M>(
         &mut self,
         now: Now,

@@ -1,9 +1,9 @@
-//! Prepares log files: written and synced with their directory before a group may go into one.
+//! Prepares log files. A file and its directory entry are written and synced before any commit group goes into it.
 //!
-//! Where a former log file was kept, the next one is that file under another name, as it is: groups say which file they
-//! belong to. Nothing has to be allocated, written or discarded then. Otherwise a new one is made of zeroes, because a synced write
-//! to a block that was never written takes twice as long. Only a log that gets large batches without a pause does without them: they would
-//! take half of what the disk can do.
+//! If a spare log file was kept, it is renamed and reused unchanged, because each commit group records which file it belongs to. Nothing
+//! has to be allocated, written or discarded then. Otherwise a new file is filled with zeroes, because a synced write to a block that was
+//! never written takes twice as long. Zero-filling is skipped only under a continuous load of large batches, where it would take half of
+//! the disk's bandwidth.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -20,35 +20,35 @@ use super::paced::PIECE_BYTES;
 use super::token::StoreToken;
 use super::{RETRY_AFTER, Store};
 
-/// Zeroes written at a time while the file is as far as it is wanted: few enough not to delay a group behind them for long.
+/// Size of a zero write while preparation is on schedule. Small enough not to delay a commit group behind it for long.
 const ZEROES_BYTES: u64 = 256 * 1024;
-/// The same while it is behind, at most: then groups are about to wait for the whole file.
+/// Maximum size of a zero write while preparation is behind, when commit groups are about to wait for the whole file.
 const ZEROES_BYTES_MAX: u64 = 2 * 1024 * 1024;
-/// A first log file is never smaller, however little room there is.
+/// Minimum size of the first log file, however little disk space there is.
 const FIRST_FILE_BYTES_MIN: u64 = 1024 * 1024;
-/// How long former log files are kept for a log that needs none.
+/// How long unused spare log files are kept.
 const SPARES_KEPT: Duration = Duration::from_secs(60);
-/// A file is written in as many pieces, at least: it is made while another one is filled.
+/// Minimum number of chunks in which a file is zero-filled, since it is prepared while another one is being filled.
 const PIECES_MIN: u64 = 8;
 
-/// Makes one log file after the other usable, as the log asks for them.
+/// Prepares log files one at a time, as the log requests them.
 #[derive(Debug)]
 pub(super) struct Preparation {
     zeroes: Bytes,
-    /// Zeroes written at a time, at least.
+    /// Minimum size of a zero write.
     piece_bytes: u64,
     step: Step,
-    /// Former log files, the oldest first, so that each is used again long before its number comes round.
+    /// Spare log files, oldest first, so that each is reused long before its number wraps around.
     spares: VecDeque<String>,
-    /// Until when they are kept if none of them is used.
+    /// When the spares expire if none of them is used.
     spares_until: Mono,
-    /// What there was not enough of; no file could be made since.
+    /// The resource that ran out, if no file could be prepared since.
     shortage: Option<FileError>,
-    /// There was no room for all of the first file, and it is asked for with less.
+    /// The first file did not fit on the disk and is being retried with a smaller size.
     is_reduced: bool,
-    /// The last file that was given room and no zeroes, and the one before.
+    /// The last two files that were preallocated instead of zero-filled, newest first.
     allocated: [Option<u32>; 2],
-    /// The filesystem has not refused that.
+    /// Whether the filesystem supports preallocation, as far as is known.
     can_allocate: bool,
 }
 
@@ -57,19 +57,19 @@ enum Step {
     Idle,
     Opening(Target),
     Zeroing(Target, u64),
-    /// So many bytes are there; more are not wanted yet.
+    /// This many bytes are written, and more are not needed yet.
     Pausing(Target, u64),
-    /// The rest is given room, and not written.
+    /// The rest of the file is being preallocated instead of written.
     Allocating(Target, u64),
     Syncing(Target),
-    /// It was a former log file, and is one no more.
+    /// A spare is being renamed to the new file's name.
     Renaming(Target),
     SyncingDirectory(Target),
-    /// There was not enough of something: what was made of it is being removed.
+    /// A resource ran out, and the partial file is being removed.
     Discarding(Target),
-    /// Not even that could be done: it is tried again at this time.
+    /// The removal failed too, and is retried at this time.
     Discardable(Target, Mono),
-    /// It is asked for again at this time.
+    /// Preparation is retried at this time.
     Waiting(Target, Mono),
 }
 
@@ -77,19 +77,19 @@ enum Step {
 struct Target {
     file: PrepareFile,
     path: String,
-    /// Its name until it can be used, if it is a former one.
+    /// The file's name until it is ready, if it is a spare.
     spare: Option<String>,
 }
 
 impl Target {
-    /// The name that it has so far.
+    /// Returns the file's current name.
     fn name(&self) -> &str {
         self.spare.as_deref().unwrap_or(&self.path)
     }
 }
 
 impl Preparation {
-    /// For files of so many bytes, or fewer.
+    /// Creates the state for preparing files of up to `file_bytes`.
     pub(super) fn new(file_bytes: u64) -> Self {
         let piece = |bytes_max| round_up((file_bytes / PIECES_MIN).min(bytes_max) as usize);
         Self {
@@ -105,17 +105,17 @@ impl Preparation {
         }
     }
 
-    /// Whether the disk had no room for the next file.
+    /// Returns whether the disk had no space for the next file.
     pub(super) fn is_disk_full(&self) -> bool {
         self.shortage == Some(FileError::Full)
     }
 
-    /// Whether the next file waits for room on the disk, or for a descriptor.
+    /// Returns whether the next file is waiting for disk space or a file descriptor.
     pub(super) fn is_held_up(&self) -> bool {
         self.shortage.is_some()
     }
 
-    /// Whether there is no room for the smallest first file either, without which nothing can be deleted.
+    /// Returns whether even the smallest first file does not fit. Without that file nothing can be deleted.
     pub(super) fn lacks_first_file(&self, now: Mono) -> bool {
         let is_first = |target: &Target| target.file.number == 0;
         self.is_disk_full()
@@ -139,28 +139,28 @@ impl Preparation {
         }
     }
 
-    /// How many former log files are kept.
+    /// Returns the number of spare log files.
     pub(super) fn spares(&self) -> usize {
         self.spares.len()
     }
 
-    /// Keeps a former log file, as large as those to come, to make the next one of.
+    /// Keeps a full-size log file that is no longer needed as a spare.
     pub(super) fn add_spare(&mut self, now: Mono, path: String) {
         self.spares.push_back(path);
         self.spares_until = now + SPARES_KEPT;
     }
 
-    /// Whether the log has needed any lately.
+    /// Returns whether the log has needed spares recently.
     pub(super) fn are_spares_wanted(&self, now: Mono) -> bool {
         now < self.spares_until
     }
 
-    /// Keeps none any more.
+    /// Removes and returns all spares.
     pub(super) fn take_spares(&mut self) -> VecDeque<String> {
         core::mem::take(&mut self.spares)
     }
 
-    /// When there is something to do although nothing happens.
+    /// Returns when the next retry is due or the spares expire.
     pub(super) fn deadline(&self) -> Option<Mono> {
         let spares = (!self.spares.is_empty()).then_some(self.spares_until);
         self.retry_at().into_iter().chain(spares).min()
@@ -173,17 +173,17 @@ impl Preparation {
         }
     }
 
-    /// Begins with a file.
+    /// Starts preparing a file.
     ///
     /// # Panics
-    /// When another one is under way.
+    /// Panics if another file is being prepared.
     pub(super) fn start<M>(&mut self, file: PrepareFile, path: String, effects: &mut Effects<M>) {
         assert!(matches!(self.step, Step::Idle), "one log file is prepared at a time");
         self.open(file, path, effects);
     }
 
-    /// Goes on with the file until so many `wanted_bytes` of it are there; all of it if records are refused until then. No write has
-    /// more than `piece_bytes`.
+    /// Continues zero-filling until `wanted_bytes` are written, or the whole file if records are refused until it is ready. No write
+    /// exceeds `piece_bytes`.
     fn go_on_until<M>(&mut self, wanted_bytes: u64, piece_bytes: usize, effects: &mut Effects<M>) {
         if let Step::Pausing(target, written) = &self.step
             && (*written < wanted_bytes || self.is_held_up())
@@ -196,7 +196,7 @@ impl Preparation {
         }
     }
 
-    /// The rest of the file gets room and no zeroes.
+    /// Preallocates the rest of the file instead of zero-filling it.
     fn allocate<M>(&mut self, effects: &mut Effects<M>) {
         if let Step::Pausing(target, written) = &self.step {
             let operation =
@@ -206,12 +206,12 @@ impl Preparation {
         }
     }
 
-    /// Whether most of this file was never written when it became ready. Known of the one in use, and the one ahead.
+    /// Returns whether this file was mostly unwritten when it became ready. Known only for the current file and the next.
     pub(super) fn is_allocated(&self, number: u32) -> bool {
         self.allocated.contains(&Some(number))
     }
 
-    /// Asks for the file again if it is time.
+    /// Retries a failed preparation if the retry is due.
     pub(super) fn handle_time<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         if self.retry_at().is_none_or(|due| now < due) {
             return;
@@ -223,10 +223,10 @@ impl Preparation {
         }
     }
 
-    /// A step ended. Gives the file once it can be used.
+    /// Handles the result of a step. Returns the file once it is ready.
     ///
     /// # Errors
-    /// When the disk failed; room on the disk and descriptors are waited for instead.
+    /// Returns an error if the disk failed. A lack of disk space or descriptors is retried instead.
     pub(super) fn handle_step<M>(
         &mut self,
         now: Mono,
@@ -247,7 +247,7 @@ impl Preparation {
         Ok(None)
     }
 
-    /// The step under way succeeded.
+    /// Advances after the current step succeeded.
     fn go_on<M>(&mut self, now: Mono, effects: &mut Effects<M>) -> Option<PrepareFile> {
         let (next, operation) = match core::mem::replace(&mut self.step, Step::Idle) {
             Step::Opening(target) if target.spare.is_some() => {
@@ -275,7 +275,7 @@ impl Preparation {
                 (Step::SyncingDirectory(target), operation)
             }
             Step::SyncingDirectory(target) => {
-                // Whether there is room for more than a part of the first file, only the next one tells.
+                // After a reduced first file, only the next file shows whether the shortage is over.
                 if !core::mem::take(&mut self.is_reduced) {
                     self.shortage = None;
                 }
@@ -283,7 +283,7 @@ impl Preparation {
             }
             Step::Discarding(Target { file, path, .. }) => {
                 let less = self.less_of(file);
-                // At once, before somebody else takes the room that was just given back.
+                // Retry a smaller file immediately, before something else takes the space just freed.
                 let due = if less.is_some() { now } else { now + RETRY_AFTER };
                 let target = Target { file: less.unwrap_or(file), path, spare: None };
                 self.step = Step::Waiting(target, due);
@@ -302,14 +302,14 @@ impl Preparation {
         matches!(&self.step, Step::Opening(target) if target.spare.is_some())
     }
 
-    /// Somebody has removed the former log file that was to be used again. Nothing in it was needed: another one will do.
+    /// Handles a spare that was removed externally. It held nothing needed, so another file is used.
     fn do_without_spare<M>(&mut self, effects: &mut Effects<M>) {
         if let Step::Opening(Target { file, path, .. }) = core::mem::replace(&mut self.step, Step::Idle) {
             self.open(file, path, effects);
         }
     }
 
-    /// Opens the oldest former log file to make `file` of it, or else a new one.
+    /// Opens the oldest spare for reuse as `file`, or creates a new file.
     fn open<M>(&mut self, file: PrepareFile, path: String, effects: &mut Effects<M>) {
         let target = Target { file, path, spare: self.spares.pop_front() };
         let file = FileId(target.file.number);
@@ -319,7 +319,7 @@ impl Preparation {
         self.step = Step::Opening(target);
     }
 
-    /// Writes about so many `bytes` behind what is written.
+    /// Builds a write of about `bytes` zeroes after the part already written.
     fn zero(&self, target: Target, written: u64, bytes: u64) -> (Step, FileOperation) {
         let chunk = (target.file.bytes - written).min(round_up(bytes as usize) as u64);
         let operation = FileOperation::Write {
@@ -331,8 +331,8 @@ impl Preparation {
         (Step::Zeroing(target, written + chunk), operation)
     }
 
-    /// Half of the first file, if there is no room for all of it. On a full disk a start finds little more than what the log
-    /// before it has left unused, and without a log nothing could be deleted.
+    /// Halves the first file if it does not fit on the disk. After a restart on a full disk, little more is free than what the previous log
+    /// left unused, and without a log nothing could be deleted.
     fn less_of(&mut self, file: PrepareFile) -> Option<PrepareFile> {
         let bytes = file.bytes / 2;
         let is_enough = bytes >= FIRST_FILE_BYTES_MIN && is_whole_blocks(bytes);
@@ -343,11 +343,11 @@ impl Preparation {
         Some(PrepareFile { bytes, ..file })
     }
 
-    /// Gives back what was made, so that a file cut short is never taken for a whole one.
+    /// Removes the partial file, so that it is never mistaken for a complete one.
     fn give_up<M>(&mut self, now: Mono, shortage: FileError, effects: &mut Effects<M>) {
         self.shortage = Some(shortage);
         let target = match core::mem::replace(&mut self.step, Step::Idle) {
-            // Its name may be there even so.
+            // The directory entry may exist even though the open failed.
             Step::Opening(target) => target,
             Step::Zeroing(target, _)
             | Step::Allocating(target, _)
@@ -358,7 +358,7 @@ impl Preparation {
                 effects.push(Effect::File { token: StoreToken::Tidy.encode(), operation: close });
                 target
             }
-            // Some filesystems need room to remove a file.
+            // Some filesystems need free space to remove a file.
             Step::Discarding(target) => {
                 self.step = Step::Discardable(target, now + RETRY_AFTER);
                 return;
@@ -378,7 +378,7 @@ impl Preparation {
 }
 
 impl Store {
-    /// Has the log files made that it wants.
+    /// Drives the preparation of the log files that the log needs.
     pub(super) fn prepare<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         self.preparation.handle_time(now, effects);
         self.commit.let_exceed(self.settling.may_exceed_log());
@@ -396,14 +396,14 @@ impl Store {
             && self.preparation.can_allocate
             && !self.preparation.is_held_up()
         {
-            // Late, so that zeroes can still be written if the load ends.
+            // Preallocate late, so that the file can still be zero-filled if the load ends.
             if wanted_bytes >= file_bytes / 2 {
                 self.preparation.allocate(effects);
             }
         } else if !is_bulk
             && self.sharing.file_in_use().is_some_and(|file| self.preparation.is_allocated(file))
         {
-            // Small batches would be slow until it is full.
+            // Small batches would be slow until the preallocated file is full, so switch to a zero-filled one.
             self.preparation.go_on_until(u64::MAX, usize::MAX, effects);
             let has_room = !self.lacks_log(false, self.commit.gathered_bytes() + file_bytes as usize);
             if has_room && !self.is_disk_full() && self.commit.leave_file() {

@@ -1,9 +1,9 @@
-//! Room that is kept in the data directory, and what waits while it is given up.
+//! Manages the disk space reserve in the data directory, and what is suspended while it is released.
 //!
-//! Writing over blocks that a snapshot or a copy shares takes new room. On a full disk the log would be stuck, and with it every
-//! deletion. So whoever finds no room removes a [file](RESERVE) that has no other purpose. What that gives has to last until
-//! something is deleted: until the file is there again, the shards take no records and make no log files ahead, and they settle
-//! only where that takes little and lets log files go.
+//! Overwriting blocks that are shared with a snapshot or a copy takes new space. On a full disk the log would stall, and with it every
+//! deletion. So a shard that runs out of space removes a [file](RESERVE) that exists only for this purpose. The freed space has to last
+//! until something is deleted. Until the file is back, the shards accept no records, prepare no log files in advance, and flush only if
+//! that takes little space and frees log files.
 
 use crate::effect::{Effect, Effects, FileId, FileOperation, OpenMode};
 use crate::event::{FileError, FileOutcome};
@@ -13,18 +13,18 @@ use super::removal::RESERVE;
 use super::token::StoreToken;
 use super::{RETRY_AFTER, Store};
 
-/// Its number among open files; that of the checkpoint is the one before it.
+/// The reserve's file ID. The checkpoint uses the ID before it.
 const FILE: FileId = FileId((1 << 29) + 1);
 
-/// Whether there is that room.
+/// The state of the disk space reserve.
 #[derive(Debug, Default)]
 pub(super) struct KeptRoom {
-    /// Somebody makes the file again as soon as there is room for it.
+    /// Whether the reserve file gets recreated as soon as there is space for it.
     comes_back: bool,
     state: State,
-    /// The other shards are to hear that it was given up.
+    /// The other shards have yet to be notified that the reserve was released.
     is_news: bool,
-    /// While it is given up: settling takes less than it gives back.
+    /// While the reserve is released: whether flushing frees more space than it uses.
     lets_settle: bool,
 }
 
@@ -32,9 +32,9 @@ pub(super) struct KeptRoom {
 enum State {
     #[default]
     Kept,
-    /// Given up; looked for again at this time.
+    /// Released. The next check for the file is at this time.
     GivenUp(Mono),
-    /// Being looked for.
+    /// A check for the file is in flight.
     Looking,
 }
 
@@ -43,7 +43,7 @@ impl KeptRoom {
         !matches!(self.state, State::Kept)
     }
 
-    /// When there is something to do although nothing happens.
+    /// Returns when to check for the reserve file next.
     pub(super) fn deadline(&self) -> Option<Mono> {
         if let State::GivenUp(due) = self.state { Some(due) } else { None }
     }
@@ -61,23 +61,23 @@ impl KeptRoom {
 }
 
 impl Store {
-    /// Somebody keeps room in the data directory from now on, and again whenever it was given up and there is some.
+    /// Declares that a reserve file is kept in the data directory, and is recreated after a release as soon as there is space.
     pub fn set_room_kept(&mut self) {
         self.kept_room.comes_back = true;
     }
 
-    /// Whether room was given up here since this was last asked: then the other shards are to
-    /// [know](Self::note_room_given_up).
+    /// Returns whether this shard has released the reserve since the last call. If so, the other shards must be
+    /// [notified](Self::note_room_given_up).
     pub fn poll_room_given_up(&mut self) -> bool {
         core::mem::take(&mut self.kept_room.is_news)
     }
 
-    /// Another shard has given the room up.
+    /// Records that another shard has released the reserve.
     pub fn note_room_given_up(&mut self, now: Mono) {
         self.kept_room.give_up(now);
     }
 
-    /// The disk has no room for what cannot wait: what is kept is given up.
+    /// Releases the reserve because the disk has no space for a write that cannot wait.
     pub(super) fn give_room_up(&mut self, now: Mono) {
         let was_given_up = self.kept_room.is_given_up();
         self.kept_room.give_up(now);
@@ -85,12 +85,12 @@ impl Store {
         self.removal.release_reserve();
     }
 
-    /// Whether room that was given up is left to what deletes: nothing else takes any.
+    /// Returns whether the released space is being saved for deletions, so that nothing else may use it.
     pub(super) fn spares_room(&self) -> bool {
         self.kept_room.is_given_up() && self.ready && !self.commit.waits_for_file() && self.has_ready_room(0)
     }
 
-    /// Looks whether room is kept again, if it is time.
+    /// Checks whether the reserve file is back, if the check is due.
     pub(super) fn look_for_kept_room<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         if !self.closing && self.kept_room.deadline().is_some_and(|due| due <= now) {
             self.kept_room.state = State::Looking;
@@ -100,7 +100,7 @@ impl Store {
         }
     }
 
-    /// It was looked for.
+    /// Handles the result of the check for the reserve file.
     pub(super) fn handle_kept_room<M>(
         &mut self,
         now: Mono,
@@ -111,7 +111,7 @@ impl Store {
         if result.is_ok() {
             let close = FileOperation::Close { file: FILE };
             effects.push(Effect::File { token: StoreToken::Tidy.encode(), operation: close });
-            // It may not have gone yet.
+            // The file may exist only because its removal is still in flight.
             if !self.removal.is_releasing() {
                 self.kept_room.state = State::Kept;
                 return;

@@ -1,56 +1,56 @@
-//! How long the segments of one partition may grow, how long records are kept, and when they count as stored.
+//! Per-partition limits on segment size, retention, compaction and syncing.
 
 use ringmain_wal::commit::FlushBound;
 
 /// Limits of one partition, as its topic sets them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionLimits {
-    /// Bytes after which a segment takes no further batch (`segment.bytes`).
+    /// Size in bytes at which a segment is closed (`segment.bytes`).
     pub segment_bytes: u64,
-    /// Milliseconds after which it does not either (`segment.ms`).
+    /// Age in milliseconds at which a segment is closed (`segment.ms`).
     pub segment_ms: u64,
-    /// Age in milliseconds at which records may go (`retention.ms`); `None` keeps them for ever.
+    /// Age in milliseconds at which records may be deleted (`retention.ms`); `None` keeps them forever.
     pub retention_ms: Option<u64>,
-    /// Bytes of segments beyond which the oldest may go (`retention.bytes`); `None` is no limit.
+    /// Total segment size in bytes above which the oldest segments may be deleted (`retention.bytes`); `None` is no limit.
     pub retention_bytes: Option<u64>,
-    /// `None`: records are shown and acknowledged when they are on stable storage. With a bound already when they are
-    /// written, which no end of the process takes back; a loss of power takes what the bound lets wait for a sync
-    /// (`flush.messages`, `flush.ms`). Of no effect where several copies are compacted.
+    /// With `None`, records are visible and acknowledged once they are on stable storage. With a bound (`flush.messages`, `flush.ms`), that
+    /// happens once they are written: they survive a process crash, but a power failure loses what the bound leaves unsynced. Ignored for
+    /// partitions that are both replicated and compacted.
     pub flush: Option<FlushBound>,
-    /// Of each key only the last record is kept; `None` keeps all.
+    /// If set, only the last record of each key is kept; `None` keeps all.
     pub compaction: Option<CompactionLimits>,
 }
 
-/// When a partition is compacted, and how long that leaves deletions.
+/// When a partition is compacted, and how long tombstones are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompactionLimits {
-    /// Milliseconds for which a record stays whatever follows it (`min.compaction.lag.ms`).
+    /// Minimum age in milliseconds before a record may be compacted away (`min.compaction.lag.ms`).
     pub lag_ms: u64,
-    /// Milliseconds after which a record is compacted however few are new (`max.compaction.lag.ms`); the largest number that Kafka
-    /// has is no limit.
+    /// Age in milliseconds at which a record is compacted regardless of the dirty ratio (`max.compaction.lag.ms`). Kafka's maximum value
+    /// means no limit.
     pub lag_max_ms: u64,
-    /// It begins when more of a million bytes than this were never compacted (`min.cleanable.dirty.ratio`).
+    /// Compaction starts when the uncompacted bytes exceed this many parts per million (`min.cleanable.dirty.ratio`).
     pub dirty_parts: u32,
-    /// Milliseconds for which a record without a value stays after it was first compacted (`delete.retention.ms`).
+    /// Milliseconds for which a tombstone is kept after it was first compacted (`delete.retention.ms`).
     pub delete_retention_ms: u64,
 }
 
 impl PartitionLimits {
-    /// After how many milliseconds a record is to be gone from the disk that is old, or replaced; the largest number that Kafka has is never.
+    /// Returns the milliseconds after which an expired or superseded record must be gone from the disk. Kafka's maximum value means never.
     pub(super) fn lifetime_ms(&self) -> u64 {
         let replaced_ms = self.compaction.map_or(u64::MAX, |compaction| compaction.lag_max_ms);
         self.retention_ms.unwrap_or(u64::MAX).min(replaced_ms).min(i64::MAX.unsigned_abs())
     }
 
-    /// What may wait for a sync of a partition that has several copies, or one. Copies forget deletions once all have them: one that
-    /// lost some again with its power could never go on with the others.
+    /// Returns the bound on unsynced data that applies to the partition. There is none if it is replicated and compacted: tombstones are
+    /// dropped once all replicas have them, so a replica that lost some in a power failure could never rejoin.
     pub fn flush_of(&self, is_replicated: bool) -> Option<FlushBound> {
         self.flush.filter(|_| !is_replicated || self.compaction.is_none())
     }
 }
 
 impl Default for CompactionLimits {
-    /// Kafka's own.
+    /// Returns Kafka's defaults.
     fn default() -> Self {
         Self {
             lag_ms: 0,
@@ -62,7 +62,7 @@ impl Default for CompactionLimits {
 }
 
 impl Default for PartitionLimits {
-    /// 1 GiB, 7 days, nothing ever goes, and all is synced.
+    /// Returns segments of 1 GiB or 7 days, unlimited retention, and a sync for every write.
     fn default() -> Self {
         Self {
             segment_bytes: 1 << 30,

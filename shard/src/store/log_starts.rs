@@ -1,4 +1,4 @@
-//! Who deletes records of a partition with several copies: told when these stay deleted, whoever leads next.
+//! Completes record deletions in replicated partitions once they will survive any change of leader.
 
 use crate::reason::Reason;
 use ringmain_wal::state::Voters;
@@ -9,11 +9,11 @@ use crate::replica::position::Position;
 use super::{Appended, Completion, Slot, Store, Ticket, resident};
 
 impl Store {
-    /// Lets `ticket` wait until the records below `offset`, which are deleted here, stay so whoever leads next. False where they do
-    /// already.
+    /// Makes `ticket` wait until the local deletion of the records below `offset` will survive any change of leader. Returns false if it
+    /// already does.
     ///
     /// # Errors
-    /// When the partition is unknown.
+    /// Returns an error if the partition is unknown.
     pub fn wait_for_deletion(
         &mut self,
         id: PartitionId,
@@ -25,8 +25,8 @@ impl Store {
         Ok(!is_lasting && self.handle_deleted_here(slot, offset, ticket).is_none())
     }
 
-    /// The records below `offset` are deleted on this node's disk. Who wanted that waits on where other copies may lead; gives back who
-    /// does not.
+    /// Handles that the records below `offset` are deleted on this node's disk. The request keeps waiting if another replica could become
+    /// the leader. Returns its ticket if it can complete now.
     pub(super) fn handle_deleted_here(
         &mut self,
         slot: Slot,
@@ -44,7 +44,7 @@ impl Store {
         }
         let end = Position { epoch: partition.leader_epoch(), offset: partition.end() };
         let is_only_voter = partition.voters().is_some_and(|Voters(voters)| voters.len() == 1);
-        // Before the start of its epoch is durable, a crash may bring back those who voted before.
+        // Until the start of this epoch is durable, a crash may restore the previous voters.
         if is_only_voter && partition.durable().epoch == end.epoch {
             return Some(ticket);
         }
@@ -53,7 +53,7 @@ impl Store {
         None
     }
 
-    /// A majority has everything below `committed`, and the start of the epoch in which this node leads.
+    /// Completes waiting deletions now that a majority has everything below `committed` and the start of this leader's epoch.
     pub(super) fn tell_deleted(&mut self, slot: Slot, committed: Offset) {
         let here = resident(&mut self.residents, slot);
         let committed = Position { epoch: here.partition.leader_epoch(), offset: committed };
@@ -65,7 +65,7 @@ impl Store {
         }));
     }
 
-    /// A partition where somebody has begun to wait for that since it was last asked.
+    /// Returns the next partition in which a request has begun to wait for a deletion since the last call.
     pub fn poll_deleting(&mut self) -> Option<PartitionId> {
         loop {
             let Slot(slot) = self.deleting.pop_first()?;
@@ -75,13 +75,13 @@ impl Store {
         }
     }
 
-    /// Where the log ended when the first of those who wait had the records deleted here: something behind that has to be committed.
+    /// Returns the log end at the time of the first waiting deletion. An entry beyond that position must be committed to complete it.
     pub fn deletion_waits_behind(&self, id: PartitionId) -> Option<Position> {
         let Slot(slot) = *self.slots.get(&id)?;
         self.residents[slot].as_ref()?.uncommitted.deletion_waits_behind()
     }
 
-    /// Whoever waits for that is told that its time is over. The records stay deleted here.
+    /// Fails the partition's waiting deletions with a timeout. The records stay deleted on this node.
     pub fn give_up_deletions(&mut self, id: PartitionId) {
         if let Some(&slot) = self.slots.get(&id) {
             let tickets = resident(&mut self.residents, slot).uncommitted.take_deletions();

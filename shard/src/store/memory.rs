@@ -1,12 +1,12 @@
-//! Who holds memory.
+//! Memory usage by owner.
 
 /// Memory of one owner within a shard's budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryOwner {
-    /// Who.
+    /// The owner's name.
     pub name: &'static str,
-    /// How much it holds, in bytes.
+    /// Current usage, in bytes.
     pub bytes: usize,
-    /// At how much it holds others back, in bytes; `None` where each of many holders has a limit of its own.
+    /// The usage at which backpressure applies, in bytes. `None` if each of many holders has its own limit.
     pub bytes_max: Option<usize>,
 }

@@ -1,12 +1,12 @@
-//! The partitions of one shard and the log they share: appends in, durable marks out.
+//! Stores the partitions of one shard and their shared write-ahead log. Takes appends and reports when they are durable.
 //!
-//! Owned by its shard; view: core. The [`GroupCommit`] planner says what to write and when; the store carries that to
-//! effects, and what becomes durable back to partitions and to whoever waits.
+//! Owned by its shard; view: core. The [`GroupCommit`] planner decides what to write and when. The store turns that into effects, and
+//! passes durability back to the partitions and to waiting requests.
 //!
-//! Reading order: this file (the life of the log), `appending`, `changes` (of whole partitions), `replicated` (of those with several
-//! copies), `log_starts`, `durable` (what a durable group sets off), `settle` (out of the log into segments), `sharing` (log files that stay
-//! as segments), `reads` and `reading` (out of segments to readers), `removal` (what is void), `upkeep` (which segments are inspected),
-//! `compaction` (which are written anew), `aging` (by when).
+//! Reading order: this file (the log's lifecycle), `appending`, `changes` (to whole partitions), `replicated` (partitions with several
+//! replicas), `log_starts`, `durable` (what a durable commit group triggers), `settle` (flushing to segments), `sharing` (log files linked
+//! as segments), `reads` and `reading` (serving segments), `removal` (obsolete files), `upkeep` (segment inspection), `compaction`
+//! (rewriting segments), `aging` (age-based deadlines).
 
 mod age_clock;
 mod aging;
@@ -82,65 +82,65 @@ use uncommitted::Uncommitted;
 use under_way::UnderWay;
 use upkeep::Upkeep;
 
-/// Where log files live, relative to the data directory.
+/// The directory of the log files, relative to the data directory.
 pub const LOG_DIRECTORY: &str = "logs";
 
-/// Segment files that a store keeps open for reading.
+/// Maximum number of segment files that a store keeps open for reading.
 pub const SEGMENT_FILES_MAX: usize = 64;
 
-/// How long to wait before room on a full disk, or a descriptor, is asked for again.
+/// Delay before retrying after a full disk or a shortage of file descriptors.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// Names a request that waits; chosen by whoever waits.
+/// Identifies a waiting request. Chosen by the caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
-/// How a store is run.
+/// Configuration of a store.
 #[derive(Clone, Debug)]
 pub struct StoreConfig {
-    /// The log.
+    /// Configuration of the log.
     pub commit: GroupCommitConfig,
     /// The epoch under which this node leads all its partitions until it stops.
     pub leader_epoch: LeaderEpoch,
-    /// Memory for batches; at the limit appends are refused. Copies of what other nodes lead may take an eighth more.
+    /// Memory limit for batches; appends are refused at the limit. Batches replicated from other leaders may use an eighth more.
     pub tail_bytes_max: usize,
-    /// Memory for appends that no write has begun for; at the limit appends are refused.
+    /// Memory limit for appends whose write has not started; appends are refused at the limit.
     pub gathered_bytes_max: usize,
-    /// How what is appended gets out of log and memory.
+    /// How appended records are flushed out of the log and memory.
     pub settle: SettleConfig,
     /// How segments are inspected.
     pub upkeep: UpkeepConfig,
 }
 
-/// Index of a partition in the store; reused.
+/// Index of a partition in the store. Reused after the partition is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Slot(usize);
 
 #[derive(Debug)]
 struct Resident {
     partition: Partition,
-    /// Fetches to be told when the high watermark moves.
+    /// Fetches to wake when the high watermark moves.
     watchers: BTreeSet<Ticket>,
     limits: PartitionLimits,
-    /// Where the last batch ends that counts only when it is on stable storage.
+    /// End of the last batch that is acknowledged only once it is on stable storage.
     synced_upto: Offset,
-    /// The group of its last truncation in this start.
+    /// The commit group of the partition's last truncation since the node started.
     truncated: Option<Sequence>,
-    /// When something of it was last put into a segment by this start.
+    /// When the partition was last flushed since the node started.
     settled_at: Option<TimestampMs>,
-    /// Its directory is there for certain.
+    /// Whether the partition's directory is known to exist.
     has_directory: bool,
-    /// Segments that were begun and that no state names yet, or not any more: their files may be there.
+    /// Segments that were started but are not, or no longer, listed in a logged state. Their files may exist.
     begun: BTreeSet<Offset>,
-    /// Where batches lie in its open segment.
+    /// Positions of the batches in the open segment.
     open_index: Option<IndexBuilder>,
-    /// Since when it has records that wait to be compacted.
+    /// Arrival times of the records that await compaction.
     arrivals: Arrivals,
-    /// Where it has several copies: all of them have what lies below, as far as is known here.
+    /// If replicated: the offset below which all replicas are known to have the log.
     held_by_all: Offset,
-    /// Where it has several copies and this node leads it: what a majority does not have yet.
+    /// If replicated and led by this node: the batches that a majority does not have yet.
     uncommitted: Uncommitted,
-    /// What lies below was on as many copies as producers want while this node led it.
+    /// Records below this offset reached as many replicas as producers require while this node was the leader.
     answered: Offset,
 }
 
@@ -186,38 +186,38 @@ pub struct Store {
     reading: Reading,
     upkeep: Upkeep,
     compaction: Compactions,
-    /// Groups being written and their file, for closing files behind the mark.
+    /// Commit groups being written, with their file. Used to close files behind the durable LSN.
     writing: VecDeque<(Sequence, u32)>,
-    /// Since when writes and syncs of its log are under way.
+    /// Start times of the in-flight log writes and syncs.
     under_way: UnderWay,
     tail_bytes: usize,
-    /// Of partitions led here: batches that a majority does not have yet.
+    /// Bytes that a majority does not have yet, over all partitions led here.
     uncommitted_bytes: usize,
-    /// So many batches it had taken when these came to take what is kept for first ones; none while they do not.
+    /// The batch count at which uncommitted bytes began to use the reserve for first batches. `None` while they do not.
     crowded_since: Option<u64>,
     completions: VecDeque<Completion>,
     woken: Vec<Ticket>,
     advanced: Advanced,
-    /// Replicated partitions of which batches have left for the log.
+    /// Replicated partitions with batches whose log write has started.
     frozen: Advanced,
-    /// Those where somebody has begun to wait until a deletion lasts.
+    /// Partitions in which a request has begun to wait for a deletion to be committed.
     deleting: Advanced,
     counters: StoreCounters,
     stages: StoreStages,
     faults: VecDeque<StorageFault>,
     /// Partitions with batches that cannot be served.
     damaged: BTreeSet<PartitionId>,
-    /// Segments with records that could not be given to readers, or would not be.
+    /// Segments with records that could not be served to readers, or were withheld.
     unserved: BTreeSet<(PartitionId, Offset)>,
     ready: bool,
     closing: bool,
     failed: bool,
-    /// What waited for room on the disk or for a descriptor was given up.
+    /// The work that was waiting for disk space or a file descriptor has been abandoned.
     abandoned: bool,
 }
 
 impl Store {
-    /// A store over what recovery found; its log is a new one.
+    /// Creates a store with the recovered partitions and a new log.
     pub fn new(config: StoreConfig, recovered: Vec<Partition>) -> Self {
         let mut extents = recovered.iter().flat_map(|partition| partition.segments().extents());
         let has_shared = extents.any(|extent| extent.shared.is_some());
@@ -272,13 +272,13 @@ impl Store {
         store
     }
 
-    /// A partition of this shard.
+    /// Returns a partition of this shard.
     pub fn partition(&self, id: PartitionId) -> Option<&Partition> {
         let slot = *self.slots.get(&id)?;
         self.residents[slot.0].as_ref().map(|resident| &resident.partition)
     }
 
-    /// All partitions, by id.
+    /// Returns all partitions, ordered by ID.
     pub fn partitions(&self) -> impl Iterator<Item = &Partition> {
         self.slots
             .values()
@@ -286,22 +286,22 @@ impl Store {
             .map(|resident| &resident.partition)
     }
 
-    /// What it has done since the start.
+    /// Returns the counters since startup.
     pub fn counters(&self) -> StoreCounters {
         self.counters
     }
 
-    /// How long batches have spent on their way to stable storage.
+    /// Returns the latencies of batches on their way to stable storage.
     pub fn stages(&self) -> &StoreStages {
         &self.stages
     }
 
-    /// Memory held by reads from segments and by what they read ahead, in bytes.
+    /// Returns the memory held by segment reads and read-ahead, in bytes.
     pub fn read_bytes(&self) -> usize {
         self.reading.held_bytes()
     }
 
-    /// Its memory by owner.
+    /// Returns the store's memory usage by owner.
     pub fn memory(&self) -> Vec<MemoryOwner> {
         let owner = |name, bytes, bytes_max| MemoryOwner { name, bytes, bytes_max: Some(bytes_max) };
         vec![
@@ -317,12 +317,12 @@ impl Store {
         ]
     }
 
-    /// The most that its log's files may come to, in bytes.
+    /// Returns the maximum total size of the log files, in bytes.
     pub fn log_bytes_max(&self) -> u64 {
         self.config.commit.log_bytes_max
     }
 
-    /// Bytes of its log's files.
+    /// Returns the total size of the log files, in bytes.
     pub fn log_bytes(&self) -> u64 {
         self.commit.live_bytes()
     }
@@ -332,12 +332,12 @@ impl Store {
         self.tail_bytes
     }
 
-    /// Groups whose write is under way or whose mark has not passed.
+    /// Returns the number of commit groups that are being written or are not yet durable.
     pub fn groups_in_flight(&self) -> usize {
         self.writing.len()
     }
 
-    /// Whether the log can take groups: its first file is ready.
+    /// Returns whether the first log file is ready, so that commit groups can be written.
     pub fn is_ready(&self) -> bool {
         self.ready
     }
@@ -347,7 +347,7 @@ impl Store {
         self.failed || self.commit.is_drained() || self.leaves_log_unfinished()
     }
 
-    /// When [`finish_turn`](Self::finish_turn) is wanted next if nothing happens before.
+    /// Returns when [`finish_turn`](Self::finish_turn) must next be called if no event occurs earlier.
     pub fn deadline(&self) -> Option<Mono> {
         if self.failed {
             return None;
@@ -368,17 +368,17 @@ impl Store {
         log.into_iter().chain(beside.filter(|_| !self.closing)).flatten().min()
     }
 
-    /// The broker wrote last at `time`: a wall clock that says something far off may be wrong.
+    /// Records that the broker last wrote at `time`. A wall clock that is far from it may be wrong.
     pub fn set_last_seen(&mut self, time: TimestampMs) {
         self.retention.set_last_seen(time);
     }
 
-    /// What stays because the wall clock was set ahead; none while it is believed.
+    /// Returns what retention is keeping because the wall clock jumped ahead, or `None` while the clock is trusted.
     pub fn held_back(&self) -> Option<HeldBack> {
         self.retention.held_back()
     }
 
-    /// How the segments of a partition are kept, from now on.
+    /// Sets the segment, retention and compaction limits of a partition.
     pub fn set_limits(&mut self, id: PartitionId, limits: PartitionLimits) {
         if let Some(&slot) = self.slots.get(&id) {
             resident(&mut self.residents, slot).limits = limits;
@@ -386,30 +386,29 @@ impl Store {
         }
     }
 
-    /// Adds an empty partition; one that exists stays as it is.
+    /// Adds an empty partition. An existing partition is left unchanged.
     pub fn create(&mut self, id: PartitionId) {
         if !self.slots.contains_key(&id) {
             self.insert(Partition::new(id, self.config.leader_epoch));
         }
     }
 
-    /// Tells `ticket` once, through [`poll_woken`](Self::poll_woken), when the partition's high watermark moves, its
-    /// suffix is cut, or it goes away.
+    /// Wakes `ticket` once, through [`poll_woken`](Self::poll_woken), when the partition's high watermark moves or the partition is
+    /// truncated or removed.
     pub fn watch(&mut self, id: PartitionId, ticket: Ticket) {
         if let Some(&slot) = self.slots.get(&id) {
             resident(&mut self.residents, slot).watchers.insert(ticket);
         }
     }
 
-    /// Takes back a [`watch`](Self::watch).
+    /// Cancels a [`watch`](Self::watch).
     pub fn unwatch(&mut self, id: PartitionId, ticket: Ticket) {
         if let Some(&slot) = self.slots.get(&id) {
             resident(&mut self.residents, slot).watchers.remove(&ticket);
         }
     }
 
-    /// Tells whoever waits for room on a full disk, or for a descriptor, that there will be none: it was not stored, or may
-    /// have been.
+    /// Fails the requests that wait for disk space or a file descriptor. Their batches may or may not have been stored.
     pub fn abandon(&mut self) {
         let lacks_room = self.preparation.is_disk_full() || self.under_way.lacks_room();
         if lacks_room || self.preparation.is_held_up() {
@@ -420,27 +419,26 @@ impl Store {
         }
     }
 
-    /// Takes no more entries; what is in the log is still written.
+    /// Stops accepting entries. Those already in the log are still written.
     pub fn close(&mut self) {
         self.closing = true;
         self.commit.close();
     }
 
-    /// Once it is closing and nobody waits for it: gives up what would have to wait for room on a full disk, or for a
-    /// descriptor. The next start does without.
+    /// While closing, abandons work that would have to wait for disk space or a file descriptor. Call this once no request is waiting. The
+    /// next startup does not need that work.
     pub fn abandon_leftovers(&mut self) {
         if self.closing && (self.commit.waits_for_file() || self.under_way.lacks_room()) {
             self.abandon();
         }
     }
 
-    /// Time has passed since it was last told: what was appended meanwhile waits for its group from now on. Only latencies
-    /// depend on it.
+    /// Advances the time: entries appended since the last call are queued as of `now`. This affects only latency metrics.
     pub fn handle_time(&mut self, now: Mono) {
         self.pending.handle_time(now);
     }
 
-    /// Lets gathered groups go and prepares files.
+    /// Ends an event loop iteration: starts writing the gathered commit groups and prepares files.
     pub fn finish_turn<M>(&mut self, now: Now, effects: &mut Effects<M>) {
         if self.failed {
             return;
@@ -474,18 +472,17 @@ impl Store {
         }
     }
 
-    /// The next wait that has ended.
+    /// Returns the next completed wait.
     pub fn poll_completion(&mut self) -> Option<Completion> {
         self.completions.pop_front()
     }
 
-    /// Damage that was found in what is stored, storage that failed a reader, or what could not be cleared away; to be told
-    /// to people.
+    /// Returns the next fault to report to the operator: corrupt data, a failed read, or a file that could not be removed.
     pub fn poll_fault(&mut self) -> Option<StorageFault> {
         self.faults.pop_front()
     }
 
-    /// A watcher whose partition has moved.
+    /// Returns the next watcher whose partition has changed.
     pub fn poll_woken(&mut self) -> Option<Ticket> {
         self.woken.pop()
     }
@@ -512,7 +509,7 @@ impl Store {
 
     fn wake_watchers(&mut self, slot: Slot) {
         let watchers = &mut resident(&mut self.residents, slot).watchers;
-        // One by one, so that the set keeps its memory for the next fetch.
+        // Pop one at a time, so that the set keeps its allocation for the next fetch.
         self.woken.extend(core::iter::from_fn(|| watchers.pop_first()));
     }
 
@@ -520,7 +517,7 @@ impl Store {
         self.completions.extend(tickets.into_iter().map(|ticket| Completion { ticket, result: Err(code) }));
     }
 
-    /// Storage cannot be trusted any more: nothing is retried, nothing more is acknowledged.
+    /// Stops the store because storage can no longer be trusted. Nothing more is retried or acknowledged.
     fn stop<M>(&mut self, message: &str, effects: &mut Effects<M>) {
         self.failed = true;
         let tickets = self.pending.drain_tickets();

@@ -1,4 +1,4 @@
-//! What becomes of batches, at once and in the end.
+//! The immediate and final outcomes of appending a batch.
 
 use crate::reason::Reason;
 use ringmain_wire::batch::CoordinatorPosition;
@@ -7,75 +7,75 @@ use ringmain_wire::ids::{Offset, PartitionId};
 use super::Ticket;
 use crate::partition::producers::Newcomers;
 
-/// What whoever sends a batch waits for, where its partition has several copies.
+/// What a producer waits for in a replicated partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Until {
-    /// This one is on stable storage.
+    /// The batch is on stable storage on this replica.
     Stable,
-    /// So are as many as have to be.
+    /// The batch is on stable storage on the required number of replicas.
     Committed,
 }
 
-/// On which terms a producer sends its batches.
+/// The conditions under which a producer's batches are appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Terms {
-    /// What it waits for.
+    /// What the producer waits for.
     pub until: Until,
-    /// How it may begin where it is not remembered.
+    /// How a producer that is unknown to the partition may start.
     pub newcomers: Newcomers,
-    /// Where the coordinator of its transaction has said that the partition belongs to that, if it was asked.
+    /// The position at which the transaction coordinator confirmed that the partition is part of the transaction, if it was queried.
     pub enrolled: Option<CoordinatorPosition>,
 }
 
-/// What became of a produced batch at once.
+/// The immediate outcome of producing a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProduceOutcome {
-    /// It is in the log; the ticket, if there is one, completes when it is durable.
+    /// The batch is in the log. The ticket, if any, completes when it is durable.
     Waiting,
-    /// It had been appended before and is durable.
+    /// The batch was appended before and is durable.
     Duplicate(Appended),
-    /// Nothing of it is in the log.
+    /// The batch was rejected, and nothing was appended.
     Refused(Reason),
 }
 
-/// What became of a marker at once.
+/// The immediate outcome of appending a transaction marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Marked {
-    /// It is in the log; its ticket completes when it is committed.
+    /// The marker is in the log. Its ticket completes when it is committed.
     Waiting,
-    /// It was committed before, and is the last of what its producer has there.
+    /// The marker was committed earlier, and is its producer's last batch in the partition.
     Before,
-    /// It has nothing to end.
+    /// There is no transaction for the marker to end.
     Needless,
 }
 
-/// Where a batch landed.
+/// The location of an appended batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
     /// Offset of its first record.
     pub base_offset: Offset,
     /// First offset of the partition that is still stored.
     pub log_start: Offset,
-    /// An earlier attempt had put it there.
+    /// Whether an earlier attempt had already appended the batch.
     pub duplicate: bool,
 }
 
-/// The end of a wait.
+/// The result for a waiting request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Completion {
-    /// Who waited.
+    /// The request that waited.
     pub ticket: Ticket,
-    /// What came of it. An error says that the outcome is unknown, never that nothing was stored.
+    /// The result. An error means that the outcome is unknown, never that nothing was stored.
     pub result: Result<Appended, Reason>,
 }
 
-/// Something on the disk that is not as it should be, for people.
+/// A storage problem to report to the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StorageFault {
-    /// Whose it is, or was.
+    /// The partition that the file belongs or belonged to.
     pub partition: PartitionId,
     /// The file or directory, relative to the data directory.
     pub path: String,
-    /// What is wrong with it and where, and what follows from that.
+    /// A description of the problem, its location and its consequences.
     pub problem: String,
 }

@@ -1,36 +1,36 @@
-//! Large batches that come with long pauses leave the disk and the loop time to spare. What counts then is how long
-//! the small writes of others take, so whatever need not happen with a large batch happens between two of them, a little at a time.
+//! Paces background writes when large batches arrive with long pauses. The disk and the event loop then have spare time, and what matters
+//! is the latency of other clients' small writes. So deferrable work runs between the large batches, in small steps.
 
 use core::time::Duration;
 
 use super::Store;
 use crate::time::Mono;
 
-/// Zeroes and settled batches are written in such pieces.
+/// Chunk size for paced zero-filling and flushing.
 pub(super) const PIECE_BYTES: usize = 128 << 10;
-/// They wait while the log has more than this to write.
+/// Paced writes wait while the log has more than this many bytes to write.
 const LARGE_BYTES: u64 = 64 << 10;
-/// There are long pauses if it had so much for a part of such a time, and for no more than an eighth.
+/// The measurement interval. Pauses count as long if the log had a large backlog for some of it, but no more than an eighth.
 const JUDGED_EVERY: Duration = Duration::from_millis(250);
 const LARGE_PARTS: u32 = 8;
-/// After so long a pause no further large batch is expected.
+/// After a pause this long, no further large batch is expected.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// For how much of the time the log has much to write.
+/// Measures the fraction of time during which the log has a large backlog.
 #[derive(Debug, Default)]
 pub(super) struct Pauses {
-    /// Until when they count as long.
+    /// Until when pauses count as long.
     long_until: Mono,
     are_long: bool,
     judged: Mono,
-    /// For so long since then, up to the last turn.
+    /// Time with a large backlog in the current interval, up to the last iteration.
     large_for: Duration,
-    /// The last turn, if it had.
+    /// The time of the last iteration, if the backlog was large then.
     large_at: Option<Mono>,
 }
 
 impl Pauses {
-    /// A turn ends, in which the log has so much to write.
+    /// Records the log's unwritten bytes at the end of an iteration.
     pub(super) fn note(&mut self, now: Mono, unwritten_bytes: u64) {
         let before = core::mem::replace(&mut self.large_at, (unwritten_bytes > LARGE_BYTES).then_some(now));
         self.large_for += before.map_or(Duration::ZERO, |before| now.since(before));
@@ -50,8 +50,8 @@ impl Pauses {
 }
 
 impl Store {
-    /// How many bytes one write beside the log may have; none if it has to wait until the log has written what it has. What `is_late`
-    /// neither waits nor goes in pieces: producers would soon wait for it.
+    /// Returns the maximum size of one background write, or `None` if it must wait for the log's backlog. Work that `is_late` is neither
+    /// delayed nor chunked, because producers would soon wait for it.
     pub(super) fn piece_beside_log(&self, is_late: bool) -> Option<usize> {
         if !self.pauses.are_long || is_late {
             return Some(usize::MAX);
@@ -59,7 +59,7 @@ impl Store {
         (self.commit.unwritten_bytes() <= LARGE_BYTES).then_some(PIECE_BYTES)
     }
 
-    /// Whether this is the time to have the kernel find memory for the next large batch.
+    /// Returns whether now is a good time to pre-fault memory for the next large batch.
     pub(super) fn wants_memory_ahead(&self) -> bool {
         self.pauses.are_long && self.commit.can_touch_further()
     }

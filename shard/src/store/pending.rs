@@ -1,4 +1,4 @@
-//! What waits for log groups to become durable.
+//! Tracks the entries and requests that wait for commit groups to become durable.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -10,68 +10,68 @@ use crate::time::Mono;
 
 use super::{Slot, Ticket};
 
-/// Groups that are not durable yet, oldest first, with what each of their entries will set off.
+/// The commit groups that are not durable yet, oldest first, with the action that each entry triggers.
 #[derive(Debug, Default)]
 pub(super) struct Pending {
     groups: VecDeque<PendingGroup>,
-    /// Entries of each slot in these groups: a partition without any is removed without looking for them.
+    /// Number of entries per slot in these groups, so that a partition with none is removed without a search.
     left: Vec<u32>,
-    /// Entries that came since the time was last told.
+    /// Number of entries added since the last `handle_time`.
     untimed: usize,
-    /// What counts once written has been told of up to here.
+    /// The last group whose batches that need no sync have been reported.
     stored: Sequence,
-    /// Empty: the memory of a durable group's entries, for the next one.
+    /// The emptied entry list of a durable group, reused for the next group.
     spare: Vec<PendingEntry>,
 }
 
-/// One group that is being gathered, queued or written.
+/// A commit group that is being gathered, queued or written.
 #[derive(Debug)]
 pub(super) struct PendingGroup {
     pub(super) sequence: Sequence,
     /// When its write began.
     pub(super) started: Mono,
-    /// In the order in which they were put into the group.
+    /// The entries, in the order in which they were added.
     pub(super) entries: Vec<PendingEntry>,
-    /// Batches sent again while their first copy stands in this group.
+    /// Batches that were resent while the original is in this group.
     pub(super) duplicates: Vec<PendingEntry>,
 }
 
-/// What an entry sets off when it is durable.
+/// A log entry and the action that it triggers once it is durable.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PendingEntry {
     pub(super) slot: Slot,
-    /// Cut off before it became durable: it sets nothing off, and its bytes belong to nobody.
+    /// The entry was truncated before it became durable. It triggers nothing, and its bytes belong to no partition.
     pub(super) cut: bool,
-    /// Since when it waits for its group to leave.
+    /// When the entry began to wait for its group's write.
     pub(super) since: Mono,
     pub(super) kind: PendingKind,
 }
 
-/// The kinds of entries, as their durability matters.
+/// The kinds of entries, by what their durability triggers.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum PendingKind {
-    /// Records up to `next_offset` become durable; shown and acknowledged `once_written`.
+    /// Records up to `next_offset` become durable. With `once_written`, they are visible and acknowledged as soon as they are written.
     Append { base_offset: Offset, next_offset: Offset, ticket: Option<Ticket>, once_written: bool },
-    /// The suffix from `end` on is gone.
+    /// The partition is truncated at `end`.
     Truncate { end: Offset, ticket: Option<Ticket> },
-    /// The prefix up to `offset` may go.
+    /// The records below `offset` may be deleted.
     LogStart { offset: Offset, ticket: Option<Ticket> },
-    /// Everything below `settled_end` lies in segments, as of `truncations`.
+    /// Everything below `settled_end` is in segments, as of truncation count `truncations`.
     State { settled_end: Offset, truncations: u64 },
-    /// The batch at `base_offset` stands in the log again.
+    /// The batch at `base_offset` is relogged.
     Carried { base_offset: Offset },
     /// A leader epoch begins.
     EpochStart { position: Position },
 }
 
-/// A batch that counts once it is written, and is.
+/// A batch that needs no sync and has been written.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct StoredBatch {
     pub(super) slot: Slot,
     pub(super) base_offset: Offset,
     pub(super) next_offset: Offset,
     pub(super) ticket: Option<Ticket>,
-    /// It was sent again meanwhile.
+    /// Whether this entry stands for a resend of the batch.
     pub(super) duplicate: bool,
     /// When the write of its group began.
     pub(super) started: Mono,
@@ -107,14 +107,14 @@ impl Pending {
         self.put(sequence, PendingEntry { slot, cut: false, since: Mono::default(), kind });
     }
 
-    /// Adds an entry that sets nothing off to group `sequence`.
+    /// Adds an entry that triggers nothing to group `sequence`.
     pub(super) fn push_void(&mut self, sequence: Sequence) {
         let slot = Slot(usize::MAX);
         let kind = PendingKind::Truncate { end: Offset::ZERO, ticket: None };
         self.put(sequence, PendingEntry { slot, cut: true, since: Mono::default(), kind });
     }
 
-    /// What was added since the last call was dealt with by `now`, and waits for its group to leave from now on.
+    /// Sets `now` as the queueing time of the entries added since the last call.
     pub(super) fn handle_time(&mut self, now: Mono) {
         let entries = self.groups.iter_mut().rev().flat_map(|group| group.entries.iter_mut().rev());
         for entry in entries.take(core::mem::take(&mut self.untimed)) {
@@ -122,14 +122,14 @@ impl Pending {
         }
     }
 
-    /// The write of group `sequence` begins.
+    /// Records the start of the write of group `sequence`.
     pub(super) fn handle_started(&mut self, sequence: Sequence, now: Mono) {
         if let Some(group) = self.groups.iter_mut().find(|group| group.sequence == sequence) {
             group.started = now;
         }
     }
 
-    /// Lets `ticket` wait for the group that holds the batch of `slot` at `base_offset`. False when none does.
+    /// Makes `ticket` wait for the group that holds the batch of `slot` at `base_offset`. Returns false if no group does.
     pub(super) fn wait_for(&mut self, slot: Slot, base_offset: Offset, ticket: Ticket) -> bool {
         let holds = |entry: &PendingEntry| {
             entry.slot == slot
@@ -148,25 +148,25 @@ impl Pending {
         false
     }
 
-    /// The newest group that is not durable yet.
+    /// Returns the newest group that is not durable yet.
     pub(super) fn newest(&self) -> Option<Sequence> {
         self.groups.back().map(|group| group.sequence)
     }
 
-    /// The entries of group `sequence`, in order; none for a group that only carries a mark.
+    /// Returns the entries of group `sequence`, in order. A group that only records the durable LSN has none.
     pub(super) fn entries(&self, sequence: Sequence) -> &[PendingEntry] {
         let group = self.groups.iter().find(|group| group.sequence == sequence);
         group.map_or(&[], |group| &group.entries)
     }
 
-    /// Takes out the oldest group if it is durable with `mark`.
+    /// Removes and returns the oldest group if the durable LSN `mark` covers it.
     pub(super) fn pop_durable(&mut self, mark: Sequence) -> Option<PendingGroup> {
         if self.groups.front()?.sequence > mark {
             return None;
         }
         let group = self.groups.pop_front()?;
         for Slot(slot) in group.entries.iter().map(|entry| entry.slot) {
-            // Of entries that set nothing off none is counted.
+            // Entries added by `push_void` are not counted.
             if let Some(left) = self.left.get_mut(slot) {
                 *left -= 1;
             }
@@ -174,14 +174,13 @@ impl Pending {
         Some(group)
     }
 
-    /// What a durable group has set off is done.
+    /// Recycles the memory of a durable group after its entries have been applied.
     pub(super) fn give_back(&mut self, mut group: PendingGroup) {
         group.entries.clear();
         self.spare = group.entries;
     }
 
-    /// Takes out what counts now that everything up to group `stored` is written: of each batch the partition's slot, its
-    /// offsets and whoever waits for it, in the order of the log.
+    /// Returns, in log order, the batches that need no sync and are in the newly written groups up to `stored`. Takes their tickets.
     pub(super) fn take_stored(&mut self, stored: Sequence) -> Vec<StoredBatch> {
         let from = self.groups.partition_point(|group| group.sequence <= self.stored);
         self.stored = stored;
@@ -208,7 +207,7 @@ impl Pending {
         taken
     }
 
-    /// Cuts entries of `slot` that stand at or above `end` (all of them for `None`), and takes their tickets.
+    /// Marks the entries of `slot` at or above `end` (all of them for `None`) as truncated, and returns their tickets.
     pub(super) fn cut(&mut self, slot: Slot, end: Option<Offset>) -> Vec<Ticket> {
         let mut tickets = Vec::new();
         if self.left.get(slot.0).is_none_or(|&left| left == 0) {
@@ -237,7 +236,7 @@ impl Pending {
         tickets
     }
 
-    /// Takes out the tickets of whoever waits for batches of `slot`, which become durable all the same.
+    /// Takes the tickets of the requests that wait for batches of `slot`. The batches still become durable.
     pub(super) fn take_tickets(&mut self, slot: Slot) -> Vec<Ticket> {
         let mut tickets = Vec::new();
         if self.left.get(slot.0).is_none_or(|&left| left == 0) {
@@ -257,7 +256,7 @@ impl Pending {
         tickets
     }
 
-    /// Takes out the tickets of whoever waits, but for those of slot `kept`; all that they wait for becomes durable all the same.
+    /// Takes the tickets of all waiting requests except those of slot `kept`. Their entries still become durable.
     pub(super) fn take_tickets_but(&mut self, kept: Option<Slot>) -> Vec<Ticket> {
         let mut tickets = Vec::new();
         for group in &mut self.groups {
@@ -269,13 +268,13 @@ impl Pending {
         tickets
     }
 
-    /// Partitions of which something is not durable yet.
+    /// Returns the partitions with entries that are not durable yet.
     pub(super) fn slots(&self) -> BTreeSet<Slot> {
         let entries = self.groups.iter().flat_map(|group| &group.entries);
         entries.filter(|entry| !entry.cut).map(|entry| entry.slot).collect()
     }
 
-    /// Takes out every ticket that still waits.
+    /// Removes and returns all waiting tickets.
     pub(super) fn drain_tickets(&mut self) -> Vec<Ticket> {
         self.left.clear();
         self.untimed = 0;

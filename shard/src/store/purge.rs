@@ -1,5 +1,5 @@
-//! Every aborted transaction of which records are left stands in its partition's state. Where they get too many, the segments that have
-//! such records are written anew without them, whatever the topic keeps otherwise: a [compaction](super::compaction) that goes by no keys.
+//! Purges aborted records. A partition's state lists every aborted transaction that still has records. When there are too many, the
+//! segments are rewritten without those records, whatever the cleanup policy, by a [compaction](super::compaction) that ignores keys.
 
 use ringmain_wal::state::{SegmentExtent, TransactionsState};
 use ringmain_wire::ids::Offset;
@@ -7,25 +7,26 @@ use ringmain_wire::ids::Offset;
 use super::{Resident, Slot, Store, resident};
 use crate::partition::transactions::ABORTED_MAX;
 
-/// Those of all partitions may take one such part of the log,
+/// The aborted transactions of all partitions may take up the log size divided by this.
 const PARTS_OF_LOG: u64 = 32;
-/// and of each partition so many stay at the least, and at most: others come while it is done.
+/// Lower and upper bound of the per-partition purge threshold. The upper bound leaves headroom for aborts during a purge.
 const KEPT: (usize, usize) = (100, ABORTED_MAX / 10);
 
 impl Resident {
-    /// Whether it is to be looked at now and then.
+    /// Returns whether the periodic compaction scan must consider this partition.
     pub(super) fn may_be_compacted(&self) -> bool {
         self.limits.compaction.is_some() || self.partition.transactions().aborted_count() > 0
     }
 
-    /// Whether more than `kept` were aborted behind its last closed segment: their records have to come into one.
+    /// Returns whether more than `kept` transactions were aborted after the last closed segment, so that their records must be moved into
+    /// one.
     pub(super) fn has_aborted_unclosed(&self, kept: usize) -> bool {
         let (partition, transactions) = (&self.partition, self.partition.transactions());
         let closed_end = partition.segments().open().map_or(partition.settled_end(), |open| open.base);
         transactions.aborted_count() > kept && transactions.aborted_from(closed_end) > kept
     }
 
-    /// The segments that are to be written anew, if more than `kept` aborted transactions end in such as can be.
+    /// Returns the segments to rewrite, if more than `kept` aborted transactions end in segments that can be rewritten.
     pub(super) fn purgeable(&self, kept: usize) -> Option<Vec<SegmentExtent>> {
         let (partition, transactions) = (&self.partition, self.partition.transactions());
         if transactions.aborted_count() <= kept {
@@ -43,14 +44,14 @@ impl Resident {
 }
 
 impl Store {
-    /// So many aborted transactions of a partition are no reason to write anything anew.
+    /// Returns how many aborted transactions a partition may have before it is purged.
     pub(super) fn aborted_kept(&self) -> usize {
         let [.., bytes_each] = TransactionsState::BYTES_EACH;
         let bytes = usize::try_from(self.config.commit.log_bytes_max / PARTS_OF_LOG).unwrap_or(usize::MAX);
         (bytes / bytes_each / self.slots.len().max(1)).clamp(KEPT.0, KEPT.1)
     }
 
-    /// No segment below `end` has records of aborted transactions any more, and from now on neither has memory.
+    /// Handles that no segment below `end` has aborted records any more, and drops them from memory too.
     pub(super) fn handle_purged(&mut self, slot: Slot, end: Offset) {
         let partition = &mut resident(&mut self.residents, slot).partition;
         let charged = partition.tail().charged_bytes();

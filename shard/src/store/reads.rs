@@ -1,4 +1,4 @@
-//! What readers get: slices of memory at once, or batches out of segments after a while.
+//! Serves reads, either immediately from memory or asynchronously from segments.
 
 use crate::reason::Reason;
 use bytes::Bytes;
@@ -17,56 +17,56 @@ use super::reading::{Purpose, ReadDone, ReadError, ReadRequest, ReadResult, Read
 use super::token::StoreToken;
 use super::{SEGMENT_FILES_MAX, StorageFault, Store, Ticket};
 
-/// What came of asking for records.
+/// The outcome of a read request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Read {
-    /// As many bytes were given, possibly none.
+    /// This many bytes were returned, possibly zero.
     Given(usize),
-    /// They are in a segment: [`Store::read_segment`] fetches them.
+    /// The records are in a segment. [`Store::read_segment`] fetches them.
     InSegment,
 }
 
-/// The end of a read from a segment.
+/// The completion of a segment read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadCompletion {
-    /// Who asked.
+    /// The waiting request.
     pub ticket: Ticket,
-    /// The segment: offset of its first record.
+    /// The segment's base offset.
     pub base: Offset,
-    /// What was found.
+    /// The result of the read.
     pub result: Result<Found, Reason>,
 }
 
-/// A time looked for.
+/// A lookup by timestamp.
 #[derive(Clone, Copy, Debug)]
 pub struct TimeWanted {
-    /// The first record at or after it.
+    /// Finds the first record at or after this timestamp.
     pub timestamp: TimestampMs,
-    /// Only in segments behind the one with this base.
+    /// Searches only the segments after the one with this base offset.
     pub behind: Option<Offset>,
-    /// Memory that looking into one batch may take.
+    /// Memory limit for decompressing one batch.
     pub decompressed_bytes_max: usize,
 }
 
 /// What a read from a segment found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Found {
-    /// Whole batches, one after the other.
+    /// Whole, consecutive batches.
     Batches(Bytes),
-    /// The first record of a time, if the segment has one.
+    /// The first record at or after the timestamp, if the segment has one.
     Time(Option<(Offset, TimestampMs)>),
-    /// Where the batch begins that holds an offset; none when the segment ends before it.
+    /// The base offset of the batch that holds the offset, or `None` if the segment ends before it.
     Batch(Option<Offset>),
-    /// Nothing: the partition's segments have changed meanwhile, and what was wanted may lie elsewhere, or nowhere.
+    /// The partition's segments changed during the read. The data may now be elsewhere, or gone.
     Moved,
 }
 
 impl Store {
-    /// Gives whole batches from the one that holds `offset` if they are in memory; see
+    /// Returns whole batches, starting with the one that holds `offset`, if they are in memory; see
     /// [`Partition::read`](crate::partition::Partition::read).
     ///
     /// # Errors
-    /// When the partition or the offset is not there.
+    /// Returns an error if the partition is unknown or the offset is out of range.
     pub fn read(
         &self,
         id: PartitionId,
@@ -82,10 +82,10 @@ impl Store {
         }
     }
 
-    /// The same, but only batches with records at or above `offset`.
+    /// Like `read`, but returns only batches with records at or above `offset`.
     ///
     /// # Errors
-    /// When the partition or the offset is not there.
+    /// Returns an error if the partition is unknown or the offset is out of range.
     pub fn read_records(
         &self,
         id: PartitionId,
@@ -103,11 +103,11 @@ impl Store {
         }
     }
 
-    /// Reads whole batches from the one that holds `offset` out of a segment: at most `bytes_max`, but one at least. Ends
-    /// as a [`ReadCompletion`].
+    /// Reads whole batches from a segment, starting with the one that holds `offset`: up to `bytes_max`, but at least one batch. Completes
+    /// with a [`ReadCompletion`].
     ///
     /// # Errors
-    /// When there is nothing to be read there.
+    /// Returns an error if the partition is unknown or the offset is not served from a segment.
     pub fn read_segment<M>(
         &mut self,
         ticket: Ticket,
@@ -119,11 +119,11 @@ impl Store {
         self.read_located(ticket, id, offset, (bytes_max, usize::MAX), effects)
     }
 
-    /// The same for somebody who is in no hurry: the disk is not asked for much more at a time either, so that the log's next write
-    /// does not wait for long.
+    /// Like `read_segment`, for low-priority readers. It also keeps the disk reads small, so that the next log write is not delayed for
+    /// long.
     ///
     /// # Errors
-    /// When there is nothing to be read there.
+    /// Returns an error if the partition is unknown or the offset is not served from a segment.
     pub fn read_segment_in_pieces<M>(
         &mut self,
         ticket: Ticket,
@@ -135,10 +135,10 @@ impl Store {
         self.read_located(ticket, id, offset, (bytes_max, 2 * bytes_max), effects)
     }
 
-    /// Finds where the batch begins that holds `offset` and lies in a segment. Ends as a [`ReadCompletion`].
+    /// Finds the base offset of the batch in a segment that holds `offset`. Completes with a [`ReadCompletion`].
     ///
     /// # Errors
-    /// When it does not lie there.
+    /// Returns an error if no segment holds the offset.
     pub fn find_batch<M>(
         &mut self,
         ticket: Ticket,
@@ -147,7 +147,7 @@ impl Store {
         effects: &mut Effects<M>,
     ) -> Result<(), Reason> {
         let partition = self.partition(id).ok_or(Reason::UnknownTopicOrPartition)?;
-        // Memory may have the same records, in other batches.
+        // Always use the segment: memory may hold the same records in different batches.
         let extent = *partition.segments().at(offset).ok_or(Reason::OffsetOutOfRange)?;
         let truncations = partition.truncations();
         let purpose = Purpose::FindBatch { offset };
@@ -157,11 +157,11 @@ impl Store {
         Ok(())
     }
 
-    /// Looks for the first record of a time in the next segment that may hold it. False when none of them can hold it: then memory
-    /// may. Ends as a [`ReadCompletion`].
+    /// Searches the next candidate segment for the first record at or after a timestamp. Completes with a [`ReadCompletion`]. Returns false
+    /// if no segment can hold the record, in which case it may be in memory.
     ///
     /// # Errors
-    /// When the partition is not there.
+    /// Returns an error if the partition is unknown.
     pub fn find_timestamp_in_segment<M>(
         &mut self,
         ticket: Ticket,
@@ -174,7 +174,7 @@ impl Store {
         let log_start = partition.log_start();
         let in_memory_from = partition.tail().start().unwrap_or(partition.end());
         let may_hold = |SegmentAge { extent, is_doubted, followed }: &SegmentAge<'_>| {
-            // Records are seldom younger than their arrival.
+            // A record's timestamp is rarely later than its arrival.
             let is_young = *is_doubted && followed.is_none_or(|followed| followed >= timestamp);
             (extent.max_timestamp >= timestamp || is_young)
                 && behind.is_none_or(|behind| behind < extent.base)
@@ -191,19 +191,19 @@ impl Store {
         Ok(true)
     }
 
-    /// Whether [`poll_read`](Self::poll_read) has something to give.
+    /// Returns whether [`poll_read`](Self::poll_read) has a completion to return.
     pub fn has_read_ended(&self) -> bool {
         self.reading.has_done()
     }
 
-    /// The next read from a segment that has ended.
+    /// Returns the next completed segment read.
     pub fn poll_read(&mut self) -> Option<ReadCompletion> {
         let ReadDone { ticket, partition: id, base, truncations, result } = self.reading.poll_done()?;
         let is_current = self.partition(id).is_some_and(|partition| {
             partition.truncations() == truncations && partition.segments().based(base).is_some()
         });
         let result = match result {
-            // What was read may be void, and the file may be gone for good reason.
+            // The data read may be obsolete, and the file may have been removed legitimately.
             _ if !is_current => Ok(Found::Moved),
             Err(ReadError::Forgotten) => Ok(Found::Moved),
             Ok(ReadResult::Batches(bytes)) => self.prove_epochs(id, base, bytes).map(Found::Batches),
@@ -225,7 +225,7 @@ impl Store {
         Some(ReadCompletion { ticket, base, result })
     }
 
-    /// The batches at the front of `bytes` that name the leader under which they were appended: no checksum covers that.
+    /// Returns the leading batches of `bytes` that have the expected leader epoch. No checksum covers that field.
     fn prove_epochs(&mut self, id: PartitionId, base: Offset, bytes: Bytes) -> Result<Bytes, Reason> {
         let Some(partition) = self.partition(id) else { return Ok(bytes) };
         let name = partition.segments().based(base).map_or(base.into(), SegmentExtent::name);
@@ -253,14 +253,13 @@ impl Store {
         }
     }
 
-    /// Keeps no more than so many segment files open for reading, at most [`SEGMENT_FILES_MAX`]: where the process may have few
-    /// files open, others need them more.
+    /// Limits the segment files kept open for reading to `files_max`, at most [`SEGMENT_FILES_MAX`]. With a low file descriptor limit,
+    /// other uses take priority.
     pub fn set_segment_files_max(&mut self, files_max: usize) {
         self.reading.set_files_max(files_max.min(SEGMENT_FILES_MAX));
     }
 
-    /// An operation may have found no descriptor: a file that nobody reads at the moment goes in its favour. It is tried again in
-    /// a while.
+    /// Closes an idle segment file if the operation failed for lack of a descriptor. The operation is retried later.
     pub(super) fn spare_descriptor<M>(
         &mut self,
         token: StoreToken,
@@ -277,7 +276,7 @@ impl Store {
         Reason::PartitionDamaged
     }
 
-    /// The same where records of a segment are not served because of it.
+    /// Like `note_fault`, for a fault that prevents records of a segment from being served.
     pub(super) fn note_unserved(
         &mut self,
         (id, base): (PartitionId, Offset),
@@ -291,7 +290,7 @@ impl Store {
         self.note_fault(id, path, problem)
     }
 
-    /// Segments with records that are not served, as far as readers and inspections have found them since the start.
+    /// Returns the number of segments with records that cannot be served, as found by reads and inspections since startup.
     pub fn segments_unserved(&self) -> usize {
         self.unserved.iter().filter(|&&segment| self.has_segment(segment)).count()
     }
@@ -313,7 +312,7 @@ impl Store {
         }
     }
 
-    /// A settle job knows where the batches of a segment lie.
+    /// Caches the segment index that a flush job has built.
     pub(super) fn learn_index(&mut self, id: PartitionId, name: SegmentName, index: &IndexBuilder) {
         self.reading.learn(id, name, index.index().clone());
     }

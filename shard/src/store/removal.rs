@@ -1,4 +1,4 @@
-//! Removes files that are void, one step at a time, once the log says durably that they are.
+//! Removes obsolete files, one step at a time, once the log durably records that they are obsolete.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,57 +17,58 @@ use crate::time::Mono;
 use super::token::StoreToken;
 use super::{LOG_DIRECTORY, RETRY_AFTER, StorageFault, Store};
 
-/// A file in the data directory that is kept only for the room that its removal gives, where a filesystem needs room to write
-/// over a file or to remove one.
+/// A file in the data directory that exists only so that removing it frees space. Some filesystems need free space to overwrite or remove a
+/// file.
 pub const RESERVE: &str = "reserve";
 
-/// What is waiting to be removed.
+/// The queue of files to remove.
 #[derive(Debug, Default)]
 pub(super) struct Removal {
-    /// Until the group is durable in which the log says that it is void, oldest first.
+    /// Removals that wait until the commit group that makes them obsolete is durable, oldest first.
     promised: VecDeque<(Sequence, Void)>,
-    /// To be done, in order. Those for a shared segment are spelt out when it is their turn: there may be tens of thousands.
+    /// The steps to perform, in order. Those for a linked segment are expanded only when it is reached, since there may be tens of
+    /// thousands.
     steps: VecDeque<(Target, Option<FileOperation>)>,
-    /// Steps left by what they remove, and one for each promise: with ten thousand partitions going, asking whether one of
-    /// them is must not look at all.
+    /// Number of remaining steps per target, plus one for each promised removal. This avoids a scan per lookup when thousands of partitions
+    /// are being removed.
     left: BTreeMap<Target, usize>,
     under_way: Option<(Target, FileOperation)>,
-    /// Have the names of spare files, but not durably yet.
+    /// Files that have a spare's name, which is not durable yet.
     becoming_spare: Vec<String>,
-    /// Shared files that became spare ones so far.
+    /// Number of linked files that have become spares.
     reclaimed: u32,
-    /// Log files that can be used again.
+    /// Log files that are ready for reuse.
     spares: Vec<String>,
-    /// No descriptor was left: no step begins before.
+    /// After a shortage of descriptors or space, no step starts before this time.
     retry_at: Option<Mono>,
 }
 
-/// What a step belongs to.
+/// What a removal step applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Target {
     /// The log.
     Log,
     /// A segment of a partition, and its index file.
     Segment(PartitionId, SegmentName),
-    /// All that is left of a partition.
+    /// All remaining files of a partition.
     Partition(PartitionId),
 }
 
-/// Something void.
+/// Obsolete data to remove.
 #[derive(Clone, Debug)]
 pub(super) enum Void {
     /// Segments of a partition.
     Segments(PartitionId, Vec<SegmentName>),
-    /// A partition with all its segments, and what of former ones was put aside.
+    /// A partition with all its segments, and the stray files of earlier segments.
     Partition { id: PartitionId, segments: Vec<SegmentName>, strays: Vec<SegmentName> },
-    /// A file of the log, which is kept to be used again under the name `spare`, if there is one.
+    /// A log file. If `spare` is set, it is kept for reuse under that name.
     LogFile { path: String, spare: Option<String> },
-    /// Files of the log that were kept and are not wanted.
+    /// Spare log files that are no longer needed.
     Spares(VecDeque<String>),
 }
 
 impl Void {
-    /// What has to wait until it is gone. For a partition that includes its segments.
+    /// Returns the targets that count as busy until the removal is done. A partition includes its segments.
     fn targets(&self) -> Vec<Target> {
         match self {
             Self::Segments(id, names) => names.iter().map(|&name| Target::Segment(*id, name)).collect(),
@@ -78,7 +79,7 @@ impl Void {
 }
 
 impl Removal {
-    /// Void once group `sequence` is durable.
+    /// Schedules a removal for when commit group `sequence` is durable.
     pub(super) fn promise(&mut self, sequence: Sequence, void: Void) {
         for target in void.targets() {
             *self.left.entry(target).or_insert(0) += 1;
@@ -87,7 +88,7 @@ impl Removal {
         self.promised.insert(behind, (sequence, void));
     }
 
-    /// Everything up to `mark` is durable.
+    /// Queues the removals whose commit group is covered by the durable LSN `mark`.
     pub(super) fn handle_durable(&mut self, mark: Sequence) {
         while self.promised.front().is_some_and(|(sequence, _)| *sequence <= mark) {
             if let Some((_, void)) = self.promised.pop_front() {
@@ -98,7 +99,7 @@ impl Removal {
         }
     }
 
-    /// Void already.
+    /// Queues a removal immediately.
     pub(super) fn remove(&mut self, void: Void) {
         match void {
             Void::Segments(id, names) => self.push_segments(id, &names),
@@ -119,7 +120,7 @@ impl Removal {
                     None => FileOperation::Remove { path },
                 };
                 self.push_for_log(operation);
-                // One after the other: replay knows logs whose beginning is gone, but none with a hole.
+                // Sync after each file: replay handles a log whose beginning is missing, but not one with a hole.
                 let path = LOG_DIRECTORY.to_owned();
                 self.push_for_log(FileOperation::SyncDirectory { path });
             }
@@ -131,14 +132,14 @@ impl Removal {
         }
     }
 
-    /// Gives up the room that was kept, before all else.
+    /// Queues the removal of the reserve file ahead of all other steps.
     pub(super) fn release_reserve(&mut self) {
         if !self.is_releasing() {
             self.push_first(FileOperation::Remove { path: RESERVE.to_owned() });
         }
     }
 
-    /// Whether that is still to be done.
+    /// Returns whether the removal of the reserve file is queued or in flight.
     pub(super) fn is_releasing(&self) -> bool {
         self.is_releasing_now() || self.next().is_some_and(gives_room_up)
     }
@@ -147,29 +148,29 @@ impl Removal {
         self.steps.front()?.1.as_ref()
     }
 
-    /// Whether it is the step under way.
+    /// Returns whether the removal of the reserve file is in flight.
     fn is_releasing_now(&self) -> bool {
         self.under_way.as_ref().is_some_and(|(_, operation)| gives_room_up(operation))
     }
 
-    /// Whether files of this segment wait to be removed, durably void or not: nothing may be created in their place.
+    /// Returns whether files of this segment await removal, promised or queued. Nothing may be created under their names until then.
     pub(super) fn concerns_segment(&self, partition: PartitionId, segment: impl Into<SegmentName>) -> bool {
         let target = Target::Segment(partition, segment.into());
         self.concerns_partition(partition) || self.left.contains_key(&target)
     }
 
-    /// Whether all of `partition` waits to be removed.
+    /// Returns whether the whole of `partition` awaits removal.
     pub(super) fn concerns_partition(&self, partition: PartitionId) -> bool {
         self.left.contains_key(&Target::Partition(partition))
     }
 
-    /// When there is something to do although nothing happens.
+    /// Returns when a postponed step is retried.
     pub(super) fn deadline(&self) -> Option<Mono> {
         self.retry_at
     }
 
-    /// Starts the next step if none is under way; not one of what `is_busy`. Who works on a segment keeps its whole partition
-    /// busy, too.
+    /// Starts the next step whose target is not `is_busy`, unless a step is in flight. Work on a segment also makes its whole partition
+    /// busy.
     pub(super) fn poll<M>(
         &mut self,
         now: Mono,
@@ -183,7 +184,7 @@ impl Removal {
         let is_free = |(target, _): &(Target, Option<FileOperation>)| match *target {
             Target::Log => true,
             Target::Segment(id, segment) => !is_busy(id, Some(segment.base)),
-            // Its segments went before: they wait only for who keeps the partition busy as well.
+            // The partition's segments are removed first: whatever delays them also keeps the partition busy.
             Target::Partition(id) => !is_busy(id, None),
         };
         if let Some(place) = self.steps.iter().position(is_free)
@@ -195,7 +196,7 @@ impl Removal {
         }
     }
 
-    /// The first step for a shared segment; the others take its `place`.
+    /// Expands the removal of a linked segment. Returns the first step and inserts the others at the given index.
     fn spell_out(&mut self, place: usize, target: Target) -> FileOperation {
         let Target::Segment(id, name) = target else { unreachable!("all other steps are spelt out") };
         let path = segment_file_name(id, name);
@@ -206,7 +207,7 @@ impl Removal {
         FileOperation::Remove { path: index_file_name(id, name) }
     }
 
-    /// What is being done to which file, for messages.
+    /// Describes the step in flight, for messages.
     fn work(&self) -> String {
         match self.under_way.as_ref().map(|(_, operation)| operation) {
             Some(FileOperation::SyncDirectory { path }) => format!("sync of {path} after a removal"),
@@ -220,8 +221,8 @@ impl Removal {
         }
     }
 
-    /// Whether the step under way is done with although it failed: a path of a partition that leads to nothing which can be
-    /// removed concerns nobody else. A log file that somebody has removed before is missed when it is to be used again.
+    /// Returns whether the failure of the step in flight can be ignored. A partition's path that leads to nothing removable affects nothing
+    /// else. A log file that was removed externally is found missing when it is renamed for reuse.
     fn is_left(&self, error: FileError) -> bool {
         match &self.under_way {
             Some((Target::Log, FileOperation::Rename { .. })) => error.is_missing(),
@@ -230,8 +231,8 @@ impl Removal {
         }
     }
 
-    /// The step under way could not be begun: it is the first again in a while. A log file whose renaming has failed is
-    /// removed instead: that may need less room, and what waits behind it may give some back.
+    /// Requeues the failed step at the front, to be retried later. A log file whose rename failed is removed instead: that may need less
+    /// space, and the steps behind it may free some.
     fn put_off(&mut self, now: Mono) {
         let (target, operation) = self.under_way.take().expect("a step was under way");
         let operation = match operation {
@@ -240,18 +241,18 @@ impl Removal {
         };
         self.steps.push_front((target, Some(operation)));
         while let Some(path) = self.becoming_spare.pop() {
-            // After a sync that failed, the next one may succeed without having done anything.
+            // After a failed sync, the next one may succeed without having done anything.
             self.push_for_log(FileOperation::Remove { path });
         }
         self.retry_at = Some(now + RETRY_AFTER);
     }
 
-    /// The step under way has ended. Gives what it belonged to.
+    /// Completes the step in flight and returns its target.
     pub(super) fn handle_step(&mut self) -> Target {
         let (target, operation) = self.under_way.take().expect("a step was under way");
         match operation {
             FileOperation::Rename { to, .. } => self.becoming_spare.push(to),
-            // A file that has its former name after a crash must be as it was: only now may it be written to.
+            // A crash before this sync could restore the old name, under which the file must be unchanged. Only now may it be overwritten.
             FileOperation::SyncDirectory { .. } => self.spares.append(&mut self.becoming_spare),
             _ => {}
         }
@@ -259,14 +260,14 @@ impl Removal {
         target
     }
 
-    /// Whether a log file that can be used again is about to be there, as the next thing that is done.
+    /// Returns whether the current or next step produces a spare log file.
     fn is_making_spare(&self) -> bool {
         let mut next = self.under_way.iter().map(|(_, operation)| operation).chain(self.next());
         let is_renamed = next.any(|operation| matches!(operation, FileOperation::Rename { .. }));
         self.retry_at.is_none() && (!self.becoming_spare.is_empty() || is_renamed)
     }
 
-    /// The next log file that can be used again.
+    /// Returns the next log file that is ready for reuse.
     pub(super) fn poll_spare(&mut self) -> Option<String> {
         self.spares.pop()
     }
@@ -292,15 +293,15 @@ impl Removal {
         }
     }
 
-    /// A step for the log, before all others.
+    /// Queues a step for the log ahead of all others.
     fn push_first(&mut self, operation: FileOperation) {
         *self.left.entry(Target::Log).or_insert(0) += 1;
-        // Only the room that was kept is given up earlier.
+        // Only the release of the reserve comes earlier.
         let place = usize::from(self.next().is_some_and(gives_room_up));
         self.steps.insert(place, (Target::Log, Some(operation)));
     }
 
-    /// One behind all others for the log. It does not wait for shared segments.
+    /// Queues a step for the log after the log's other steps, without waiting for linked segments.
     fn push_for_log(&mut self, operation: FileOperation) {
         *self.left.entry(Target::Log).or_insert(0) += 1;
         let shared =
@@ -316,14 +317,14 @@ impl Removal {
     }
 }
 
-/// Whether that gives up the room that was kept.
+/// Returns whether `operation` removes the reserve file.
 fn gives_room_up(operation: &FileOperation) -> bool {
     matches!(operation, FileOperation::Remove { path } if path == RESERVE)
 }
 
 impl Store {
-    /// A step in removing what is void has ended. A directory that is not empty without the broker's own files holds what a
-    /// person put there: that is theirs, and no reason to stop. Nor is a partition's file that cannot be touched.
+    /// Handles the result of a removal step. A directory that is not empty once the broker's files are gone holds files that a user put
+    /// there, which is no reason to stop. Neither is a partition's file that cannot be removed.
     pub(super) fn handle_removal_step<M>(
         &mut self,
         now: Mono,
@@ -334,7 +335,7 @@ impl Store {
             return;
         }
         match result {
-            // Some filesystems need room to remove something.
+            // Some filesystems need free space to remove a file.
             Err(error) if error.is_shortage() => {
                 self.removal.put_off(now);
                 if error == FileError::Full {
@@ -349,7 +350,7 @@ impl Store {
             _ => {}
         }
         if self.removal.is_releasing_now() {
-            // Before somebody else takes that room.
+            // Retry the stalled log writes before something else takes the freed space.
             self.under_way.hurry(now);
         }
         let target = self.removal.handle_step();
@@ -374,8 +375,8 @@ impl Store {
         }
     }
 
-    /// A shared file whose last name is about to go becomes a spare one: it need not be made and written first. False where the step that
-    /// has ended is none of that. Nothing is lost if one fails.
+    /// Turns a linked file that is about to lose its last link into a spare, which saves creating and zero-filling one. Returns false if
+    /// the completed step is not part of that. Failures are harmless.
     fn reclaim(&mut self, now: Mono, result: &Result<FileOutcome, FileError>) -> bool {
         let GroupCommitConfig { generation, log, file_bytes, .. } = self.config.commit;
         match self.removal.under_way.as_ref().map(|(_, operation)| operation.clone()) {
@@ -383,10 +384,10 @@ impl Store {
                 self.sparse.want();
                 let is_last =
                     *result == Ok(FileOutcome::Status { links: 1, bytes: file_bytes + TRAILER_BYTES as u64 });
-                // Files that stay are also the proof that the filesystem counts names.
+                // Recently linked files also prove that the filesystem keeps link counts.
                 let is_wanted = self.sharing.stayed_lately(now) > 0 && self.has_room_for_spare(now);
                 if is_last && is_wanted && !self.is_disk_full() {
-                    // Log files count from the other end.
+                    // Number these from the top, since log files are numbered from the bottom.
                     let to = spare_file_name(generation, log, u32::MAX - self.removal.reclaimed);
                     self.removal.reclaimed += 1;
                     self.removal.push_first(FileOperation::Link { from: path, to });
@@ -394,7 +395,7 @@ impl Store {
             }
             Some(FileOperation::Link { to, .. }) => {
                 if result.is_ok() {
-                    // With that, the name that it had in a log is gone for good, too.
+                    // This sync also makes the removal of the file's old log name durable.
                     self.removal.push_first(FileOperation::SyncDirectory { path: LOG_DIRECTORY.to_owned() });
                     self.removal.becoming_spare.push(to);
                     self.counters.shared_files_reused += 1;
@@ -406,7 +407,7 @@ impl Store {
         true
     }
 
-    /// Keeps a former log file to make the next one of, as long as there is room for it.
+    /// Keeps a log file that is no longer needed as a spare if it fits, and removes it otherwise.
     fn keep_spare(&mut self, now: Mono, path: String) {
         if self.has_room_for_spare(now) {
             self.preparation.add_spare(now, path);
@@ -415,21 +416,21 @@ impl Store {
         }
     }
 
-    /// Whether all of them fit the log's size with one more. Where log files stay as segments, retention gives back at a time as many as
-    /// the log needs until it does so again.
+    /// Returns whether one more spare fits within the log's size limit. Recently linked log files raise the allowance, because retention
+    /// frees at once as many files as the log needs until its next pass.
     fn has_room_for_spare(&self, now: Mono) -> bool {
         let spares = (self.preparation.spares() + 1).saturating_sub(self.sharing.stayed_lately(now));
         let bytes = self.commit.live_bytes() + spares as u64 * self.config.commit.file_bytes;
         bytes <= self.config.commit.log_bytes_max && !self.closing
     }
 
-    /// Whether the next log file can be made of a former one in a moment. A new one would be written first, and that one removed:
-    /// all that a disk does waits while it discards so much.
+    /// Returns whether a spare for the next log file will be ready shortly. Otherwise a new file would be zero-filled and the spare
+    /// removed, and discarding that much stalls all IO on the disk.
     pub(super) fn awaits_spare(&self) -> bool {
         self.preparation.spares() == 0 && !self.closing && self.removal.is_making_spare()
     }
 
-    /// On a full disk, former log files are room for what has to be settled; unused ones, also for other shards.
+    /// Removes the spares if the disk is full, to free space for flushing, or if they went unused, to free it for other shards too.
     pub(super) fn give_spares_up(&mut self, now: Mono) {
         let is_scarce = self.settling.is_disk_full() || self.kept_room.is_given_up();
         let are_wanted = !is_scarce && self.preparation.are_spares_wanted(now);

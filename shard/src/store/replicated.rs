@@ -1,4 +1,4 @@
-//! What replication does to partitions of this shard: votes, epochs, copies of batches, cuts, and what is committed.
+//! Applies replication to this shard's partitions: votes, leader epochs, replicated batches, truncations and commits.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ use super::removal::Void;
 use super::{Appended, Completion, Slot, Store, code_of, resident};
 
 impl Store {
-    /// Adds an empty copy of a replicated partition. One that exists stays as it is, and is a copy from now on.
+    /// Adds an empty replica of a partition. An existing partition keeps its data and becomes a replica.
     pub fn create_replica(&mut self, id: PartitionId) {
         match self.slots.get(&id) {
             Some(&slot) => resident(&mut self.residents, slot).partition.replicate(),
@@ -28,19 +28,21 @@ impl Store {
         }
     }
 
-    /// A partition that had its only copy here gets others. It takes no records until it is elected; who waits for the log waits on.
+    /// Makes an unreplicated partition replicated. It accepts no records until it is elected leader. Requests that wait for the log keep
+    /// waiting.
     pub fn replicate(&mut self, id: PartitionId) {
         if let Ok(slot) = self.slot(id) {
             resident(&mut self.residents, slot).partition.replicate_held();
         }
     }
 
-    /// Adds an empty copy of a partition that moves here. False, and nothing is done, while files of an earlier one are being removed.
+    /// Adds an empty replica of a partition that is moving to this node. Returns false, and does nothing, while files of an earlier replica
+    /// are being removed.
     pub fn create_arriving(&mut self, id: PartitionId) -> bool {
         if self.slots.contains_key(&id) || self.removal.concerns_partition(id) {
             return false;
         }
-        // Logs of former starts may have an earlier one, which a start has left out without saying so.
+        // Logs of previous runs may contain an earlier replica that a startup skipped without recording it.
         let Ok(sequence) = self.commit.append_entry(id, PartitionChange::PartitionDrop) else { return false };
         self.pending.push_void(sequence);
         self.insert(Partition::new_replica(id));
@@ -49,28 +51,28 @@ impl Store {
         true
     }
 
-    /// The copy of a partition that has moved away goes, with its files. Who waits for it is told to ask the leader.
+    /// Removes the replica of a partition that has moved away, with its files. Waiting requests are redirected to the leader.
     pub fn remove_copy<M>(&mut self, id: PartitionId, effects: &mut Effects<M>) {
         self.step_down(id);
         self.remove(id, effects);
     }
 
-    /// The newest group that has something; once it is durable, so is all that was logged before.
+    /// Returns the newest commit group with entries. Once it is durable, so is everything logged before.
     pub fn logged_upto(&self) -> Sequence {
         self.pending.newest().unwrap_or_else(|| self.commit.mark())
     }
 
-    /// Everything up to this group is durable.
+    /// Returns the durable LSN: every commit group up to it is durable.
     pub fn durable_upto(&self) -> Sequence {
         self.commit.mark()
     }
 
-    /// Since when the oldest write to the log, or a sync of it, is under way.
+    /// Returns the start time of the oldest in-flight log write or sync.
     pub fn writes_since(&self) -> Option<Mono> {
         self.under_way.since()
     }
 
-    /// A replicated partition whose durable end has moved.
+    /// Returns the next replicated partition whose durable end has moved.
     pub fn poll_advanced(&mut self) -> Option<PartitionId> {
         loop {
             let Slot(slot) = self.advanced.pop_first()?;
@@ -80,7 +82,7 @@ impl Store {
         }
     }
 
-    /// A replicated partition of which batches have left for the log since it was last asked.
+    /// Returns the next replicated partition with batches whose log write has started since the last call.
     pub fn poll_frozen(&mut self) -> Option<PartitionId> {
         loop {
             let Slot(slot) = self.frozen.pop_first()?;
@@ -90,15 +92,15 @@ impl Store {
         }
     }
 
-    /// A partition of which something that is stored turned out to be damaged.
+    /// Returns the next partition in which stored data was found to be corrupt.
     pub fn poll_damaged(&mut self) -> Option<PartitionId> {
         self.damaged.pop_first()
     }
 
-    /// Votes.
+    /// Logs this replica's vote.
     ///
     /// # Errors
-    /// When the partition is unknown or the log takes no more.
+    /// Returns an error if the partition is unknown or the log accepts no more entries.
     pub fn vote(&mut self, id: PartitionId, vote: Vote) -> Result<(), Reason> {
         let slot = self.slot(id)?;
         let change = PartitionChange::Vote { epoch: vote.epoch, candidate: vote.candidate };
@@ -110,10 +112,10 @@ impl Store {
         Ok(())
     }
 
-    /// Begins a leader epoch at the partition's end. With `leads`, the partition takes records from producers from now on.
+    /// Begins a leader epoch at the partition's end. With `leads`, the partition accepts records from producers from now on.
     ///
     /// # Errors
-    /// When the partition is unknown or the log takes no more.
+    /// Returns an error if the partition is unknown or the log accepts no more entries.
     pub fn begin_epoch(
         &mut self,
         id: PartitionId,
@@ -130,7 +132,7 @@ impl Store {
         let here = resident(&mut self.residents, slot);
         here.partition.epoch_started(epoch, voters, leads, place);
         if leads {
-            // The start of the epoch is an entry behind all deletions of before: who repeats one needs no other.
+            // The epoch start follows all earlier deletions, so a repeated deletion needs no further entry.
             here.uncommitted.wait_for_deletion(log_start, before, None);
         }
         let position = Position { epoch, offset };
@@ -139,38 +141,38 @@ impl Store {
         Ok(())
     }
 
-    /// Puts into the log that a partition is there, and how far it is committed, so that a start knows. Says whether it will: a log that is
-    /// being closed takes no more, and the next start learns it from the others.
+    /// Logs that a partition exists and how far it is committed, for use after a restart. Returns false if the log is closing, in which
+    /// case the next run learns it from the other replicas.
     pub fn log_committed(&mut self, id: PartitionId) -> bool {
         self.slots.contains_key(&id) && self.log_state(id).is_ok()
     }
 
-    /// The log that this copy is filled from may lack deletions below `upto`, and so will this one's, which says so before anything
-    /// that comes from there.
+    /// Records that the log from which this replica is filled may lack tombstones below `upto`, so this replica will too. This is logged
+    /// before any batch from that source.
     ///
     /// # Errors
-    /// When the partition is unknown or the log takes no more.
+    /// Returns an error if the partition is unknown or the log accepts no more entries.
     pub fn note_forgotten(&mut self, id: PartitionId, upto: Offset) -> Result<(), Reason> {
         let slot = self.slot(id)?;
         resident(&mut self.residents, slot).partition.note_forgotten(upto);
         self.log_state(id).map(drop).map_err(code_of)
     }
 
-    /// The partition takes no more records from producers for now. Whoever waits for a majority waits on.
+    /// Pauses produce requests for the partition. Requests that wait for a majority keep waiting.
     pub fn hold(&mut self, id: PartitionId) {
         if let Ok(slot) = self.slot(id) {
             resident(&mut self.residents, slot).partition.hold(true);
         }
     }
 
-    /// It takes them again: it is led here as before.
+    /// Resumes produce requests for a partition that this node still leads.
     pub fn resume(&mut self, id: PartitionId) {
         if let Ok(slot) = self.slot(id) {
             resident(&mut self.residents, slot).partition.hold(false);
         }
     }
 
-    /// The partition takes no more records from producers; whoever waits for that is told to ask the next leader.
+    /// Stops the partition from accepting produce requests, and redirects the waiting ones to the next leader.
     pub fn step_down(&mut self, id: PartitionId) {
         if let Ok(slot) = self.slot(id) {
             let has_led = resident(&mut self.residents, slot).partition.step_down();
@@ -183,10 +185,10 @@ impl Store {
         }
     }
 
-    /// Drops everything behind a position that the partition's log has.
+    /// Truncates the partition after `position`, which must be in its log.
     ///
     /// # Errors
-    /// When the partition is unknown or the log takes no more.
+    /// Returns an error if the partition is unknown or the log accepts no more entries.
     pub fn cut<M>(
         &mut self,
         id: PartitionId,
@@ -220,10 +222,10 @@ impl Store {
         Ok(())
     }
 
-    /// Appends a batch as the leader has it, with offset and epoch; its header was checked.
+    /// Appends a batch from the leader, with the leader's offset and epoch. Its header has been checked.
     ///
     /// # Errors
-    /// When the partition is unknown, the batch does not follow its end, or there is no room for it now.
+    /// Returns an error if the partition is unknown, the batch does not start at its end, or there is no capacity now.
     pub fn append_copy(&mut self, id: PartitionId, header: &BatchHeader, batch: &[u8]) -> Result<(), Reason> {
         if self.failed || self.abandoned {
             return Err(Reason::ShuttingDown);
@@ -243,7 +245,7 @@ impl Store {
         if header.is_transactional() {
             here.synced_upto = header.next_offset();
         }
-        // What is only written must not make a transaction in front of it count as durable.
+        // An unsynced batch must not make a preceding transaction count as durable.
         let flush =
             here.limits.flush_of(true).filter(|_| here.synced_upto <= here.partition.durable().offset);
         let options = AppendOptions { append_time: None, flush };
@@ -256,7 +258,7 @@ impl Store {
         let partition = &mut resident(&mut self.residents, slot).partition;
         partition.note_transactional(header, batch);
         self.compaction.want(header.is_control());
-        // Older leaders take batches whose header leaves that open.
+        // Leaders of older versions accept batches whose header lacks the maximum timestamp.
         partition.appended(&header.with_newest_time(batch, DECOMPRESSED_BYTES_MAX), place);
         let (next_offset, once_written) = (partition.end(), options.flush.is_some());
         let kind = PendingKind::Append { base_offset, next_offset, ticket: None, once_written };
@@ -266,13 +268,13 @@ impl Store {
         Ok(())
     }
 
-    /// The leader says that a majority has everything below `offset`: as much of it as is here is shown.
+    /// Handles the leader's report that a majority has everything below `offset`. The part that this replica has becomes visible.
     pub fn commit(&mut self, id: PartitionId, offset: Offset) {
         self.commit_on(id, offset, Offset(-1));
     }
 
-    /// The same of a partition that is led here. Who waited for records below `answered` is told: those behind them are on too few
-    /// copies.
+    /// Like `commit`, for a partition that this node leads. Acknowledges the requests for records below `answered`; later records are on
+    /// too few replicas.
     pub fn commit_on(&mut self, id: PartitionId, offset: Offset, answered: Offset) {
         let Ok(slot) = self.slot(id) else { return };
         self.tell_deleted(slot, offset);
@@ -304,31 +306,31 @@ impl Store {
         }
     }
 
-    /// Whether somebody waits until more of a partition is committed.
+    /// Returns whether a fetch is waiting for the partition's high watermark to move.
     pub fn is_watched(&self, id: PartitionId) -> bool {
         let here = self.slots.get(&id).and_then(|slot| self.residents[slot.0].as_ref());
         here.is_some_and(|here| !here.watchers.is_empty())
     }
 
-    /// Whether so much waits for a majority that the rest of the room is only for partitions whose copies answer.
+    /// Returns whether so many bytes are uncommitted that the remaining budget is only for partitions with responsive replicas.
     pub fn is_crowded(&self) -> bool {
         self.crowded_since.is_some()
     }
 
-    /// The copies of this partition answer, as far as can be told while nothing of it waits for them.
+    /// Records that the partition's replicas are responsive, as far as can be known while it has no uncommitted batches.
     pub fn note_answering(&mut self, id: PartitionId) {
         if let Ok(slot) = self.slot(id) {
             resident(&mut self.residents, slot).uncommitted.note_answered(self.counters.batches);
         }
     }
 
-    /// Whether somebody waits for further copies of committed records.
+    /// Returns whether a request is waiting for more replicas to receive committed records.
     pub fn has_unanswered(&self, id: PartitionId) -> bool {
         let here = self.slots.get(&id).and_then(|slot| self.residents[slot.0].as_ref());
         here.is_some_and(|here| here.uncommitted.has_unanswered())
     }
 
-    /// There will be no further copies for now: whoever waits for them is told that its time is over.
+    /// Times out the requests that wait for more replicas, since none are expected for now.
     pub fn give_up_unanswered(&mut self, id: PartitionId) {
         if let Ok(slot) = self.slot(id) {
             let tickets = resident(&mut self.residents, slot).uncommitted.take_unanswered();
@@ -336,7 +338,7 @@ impl Store {
         }
     }
 
-    /// There will be no majority for now: whoever waits for one is told that its time is over. The batches wait on.
+    /// Times out the requests that wait for a majority, since none is expected for now. Their batches keep waiting.
     pub fn give_up_majority(&mut self, id: PartitionId) {
         if let Ok(slot) = self.slot(id) {
             let tickets = resident(&mut self.residents, slot).uncommitted.take_tickets();
@@ -344,10 +346,10 @@ impl Store {
         }
     }
 
-    /// Replaces all that is here of a partition by what stands in `state`, in one entry of the log.
+    /// Replaces everything stored of a partition with `state`, in a single log entry.
     ///
     /// # Errors
-    /// When the partition is unknown or the log takes no more.
+    /// Returns an error if the partition is unknown or the log accepts no more entries.
     pub fn restart<M>(
         &mut self,
         id: PartitionId,

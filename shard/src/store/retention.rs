@@ -1,4 +1,4 @@
-//! Lets old records go, by age and by size: whole segments, and batches of what lies in the log only.
+//! Deletes old records by age and by size: whole segments, and batches that are only in the log.
 
 use core::time::Duration;
 
@@ -13,21 +13,21 @@ use crate::time::{Mono, Now};
 use super::age_clock::AgeClock;
 use super::{PartitionLimits, Resident, Store};
 
-/// When it is looked at next.
+/// The schedule and clock of retention checks.
 #[derive(Debug)]
 pub(super) struct Retention {
     every: Duration,
     due: Option<Mono>,
-    /// When this start looked first: what it found had come by then.
+    /// The time of the first check in this run. All recovered records had arrived by then.
     began: TimestampMs,
     clock: AgeClock,
     held_back: Option<HeldBack>,
 }
 
-/// Records that stay although they are old by the wall clock: it was set ahead, and is not believed yet.
+/// Records that are kept although the wall clock says they have expired, because the clock jumped ahead and is not trusted yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeldBack {
-    /// How far the clock is ahead of the time that has passed.
+    /// How far the clock is ahead of the elapsed time.
     pub ahead: Duration,
     /// Partitions that would lose records.
     pub partitions: usize,
@@ -46,7 +46,7 @@ impl Retention {
         self.clock.set_last_seen(time);
     }
 
-    /// The time by which records age, which is behind the wall clock while that is not believed.
+    /// Returns the time for computing record ages. It lags the wall clock while that is not trusted.
     pub(super) fn time(&mut self, now: Now) -> TimestampMs {
         self.clock.read(now)
     }
@@ -57,7 +57,7 @@ impl Retention {
 }
 
 impl Store {
-    /// Moves log starts if it is time to look for records that may go.
+    /// Advances log start offsets past expired records, if a check is due.
     pub(super) fn retain(&mut self, now: Now) {
         let every = self.retention.every;
         let due = *self.retention.due.get_or_insert_with(|| {
@@ -84,18 +84,18 @@ impl Store {
             .collect();
         doubted.into_iter().for_each(|segment| self.want_newest_time(segment));
         for (id, start) in starts {
-            // Refused only when the log is being closed: then the next start looks again.
+            // This fails only while the log is closing. The next run checks again.
             let _ = self.move_log_start(id, start, None);
         }
     }
 }
 
-/// Partitions whose records go by age and size. Copies follow their leader.
+/// Returns the partitions led here, to which retention applies. Followers take their log start from the leader.
 fn leading(residents: &[Option<Resident>]) -> impl Iterator<Item = &Resident> {
     residents.iter().flatten().filter(|here| here.partition.is_leading())
 }
 
-/// The offset below which nothing need be kept at `now`, if that is above what the log start is or is going to be.
+/// Returns the log start that retention calls for at `now`, if it is above the current or pending one.
 fn start_wanted(here: &Resident, began: TimestampMs, now: TimestampMs) -> Option<Offset> {
     let Resident { partition, limits: PartitionLimits { retention_ms, retention_bytes, .. }, .. } = here;
     let ages = Ages::of(here, began, now);
@@ -104,7 +104,7 @@ fn start_wanted(here: &Resident, began: TimestampMs, now: TimestampMs) -> Option
     by_age.max(by_size).filter(|&start| start > partition.log_start_logged())
 }
 
-/// The base of the oldest segment that would stay, if it stays only because there may be younger records in it than is known.
+/// Returns the base of the oldest retained segment, if it is retained only because it may hold newer records than is known.
 fn kept_in_doubt(here: &Resident, began: TimestampMs, now: TimestampMs) -> Option<Offset> {
     let (ages, age_ms) = (Ages::of(here, began, now), here.limits.retention_ms?);
     let kept =
@@ -114,14 +114,14 @@ fn kept_in_doubt(here: &Resident, began: TimestampMs, now: TimestampMs) -> Optio
     (kept.is_doubted && ages.is_old(known, age_ms)).then_some(base)
 }
 
-/// What the age of records is told by. A time that is still to come says nothing of an age: then it counts when they came, or
-/// the earliest time by which they had.
+/// The reference times for computing the age of records. A timestamp in the future says nothing about age, so the arrival time, or its
+/// earliest known upper bound, is used instead.
 #[derive(Clone, Copy, Debug)]
 struct Ages {
     now: TimestampMs,
-    /// When this start began: what it found had come by then.
+    /// When this run began. All recovered records had arrived by then.
     began: TimestampMs,
-    /// When the last segment took something, at the latest.
+    /// An upper bound on when the last segment was written to.
     settled_at: TimestampMs,
 }
 
@@ -135,7 +135,7 @@ impl Ages {
         self.now.get().saturating_sub(time.get()) > age_ms
     }
 
-    /// A segment without any time is as old as its last change, as in Kafka.
+    /// A segment without timestamps is as old as its last modification, as in Kafka.
     fn of_segment(self, segment: SegmentAge<'_>) -> TimestampMs {
         let changed = segment.followed.unwrap_or(self.settled_at);
         match segment.extent.max_timestamp {
@@ -146,7 +146,7 @@ impl Ages {
         }
     }
 
-    /// What lies in no segment yet and has no time stays.
+    /// An unflushed batch without a timestamp is retained.
     fn of_batch(self, batch: &TailBatch) -> Option<TimestampMs> {
         match batch.max_timestamp {
             none if none.get() < 0 => None,
@@ -156,7 +156,7 @@ impl Ages {
     }
 }
 
-/// Behind the last of the oldest records that are all older than `age_ms`.
+/// Returns the end of the longest prefix of records that are all older than `age_ms`.
 fn first_younger(partition: &Partition, age_ms: u64, ages: Ages) -> Option<Offset> {
     let is_old = |time| ages.is_old(time, age_ms);
     let extents = partition.segments().extents();
@@ -170,8 +170,7 @@ fn first_younger(partition: &Partition, age_ms: u64, ages: Ages) -> Option<Offse
     in_log.map(|batch| batch.next_offset).or(in_segments)
 }
 
-/// Behind the oldest segments without which the others, and what lies in the log only, still have `bytes`. Of the log as
-/// much goes as can.
+/// Returns the end of the longest prefix of segments and unflushed batches that can be deleted while at least `bytes` remain.
 fn first_within(partition: &Partition, bytes: u64) -> Option<Offset> {
     let in_log = || partition.unsettled().map(|batch| (batch.next_offset, batch.bytes.len() as u64));
     let mut left = partition.segments().bytes() + in_log().map(|(_, bytes)| bytes).sum::<u64>();

@@ -1,4 +1,4 @@
-//! Which of the store's file operations an outcome belongs to.
+//! Tokens that identify which of the store's file operations a result belongs to.
 
 use ringmain_wal::group::Sequence;
 
@@ -7,27 +7,27 @@ use crate::effect::FileToken;
 /// A file operation of the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StoreToken {
-    /// The write of a log group.
+    /// The write of a commit group.
     Group(Sequence),
     /// The sync of the log file of this number.
     SyncLog(u32),
     /// A step in preparing a log file.
     Prepare,
-    /// Something whose outcome only matters if it failed.
+    /// A cleanup operation whose result matters only if it failed.
     Tidy,
-    /// A step of the settle job in this place.
+    /// A step of the flush job with this index.
     Settle(u64),
     /// A step of a read from segments.
     Read(u64),
-    /// A step in removing what is void.
+    /// A step in removing obsolete files.
     Remove,
-    /// Looking whether room is kept again.
+    /// The check whether the reserve file is back.
     KeptRoom,
-    /// A step in writing the table of a log file that stays.
+    /// A step in writing the table of a log file that is being linked as a segment.
     Listing,
-    /// A step in making the names in this place.
+    /// A step of the link job with this index.
     Linking(u64),
-    /// Counting the names of a shared file of which little may be needed.
+    /// The query for the link count of a linked file that may be mostly unused.
     Sparse,
 }
 

@@ -1,4 +1,4 @@
-//! Batches that a leader has taken and fewer copies have than are to, deletions that may not last yet, and who waits for that.
+//! Tracks a leader's batches that are on too few replicas, its deletions that are not yet committed, and the requests waiting for them.
 
 use std::collections::VecDeque;
 
@@ -8,25 +8,25 @@ use crate::replica::position::Position;
 
 use super::Ticket;
 
-/// Of one partition that this node leads, oldest first.
+/// The uncommitted batches and deletions of one partition that this node leads, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Uncommitted {
     batches: VecDeque<Waiting>,
     bytes: usize,
-    /// Committed, and not on as many copies yet as whoever waits for them wants.
+    /// Batches that are committed, but not yet on as many replicas as their producers require.
     unanswered: VecDeque<Waiting>,
-    /// So many batches the store had taken when its copies last answered, as far as is known.
+    /// The store's batch count when the partition's replicas last responded, as far as is known.
     answered_at: u64,
     deletions: VecDeque<Deletion>,
-    /// Whoever leads next has deleted the records below.
+    /// Any future leader has deleted the records below this offset.
     deleted_upto: Offset,
 }
 
-/// Records that are deleted on this node's disk, and who wants to know when they stay so.
+/// A deletion on this node's disk, and the request that waits for it to be committed.
 #[derive(Clone, Copy, Debug)]
 struct Deletion {
     upto: Offset,
-    /// Where the log ended then.
+    /// The log end at the time of the deletion.
     end: Position,
     ticket: Option<Ticket>,
 }
@@ -37,11 +37,11 @@ struct Waiting {
     next_offset: Offset,
     bytes: usize,
     ticket: Option<Ticket>,
-    /// Those who sent it again.
+    /// Requests that resent this batch.
     duplicates: Vec<Ticket>,
 }
 
-/// Somebody whose batch is committed.
+/// A request whose batch is committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Committed {
     pub(super) ticket: Ticket,
@@ -50,27 +50,27 @@ pub(super) struct Committed {
 }
 
 impl Uncommitted {
-    /// Whether a batch of `bytes` may wait too where `bytes_max` may. One may in any case.
+    /// Returns whether another batch of `bytes` fits within `bytes_max`. The first batch always fits.
     pub(super) fn has_room_for(&self, bytes: usize, bytes_max: usize) -> bool {
         self.batches.is_empty() || self.bytes + bytes <= bytes_max
     }
 
-    /// Bytes of those that wait for a majority.
+    /// Returns the bytes that wait for a majority.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Something that waited was committed when the store had taken so many batches, or would have been.
+    /// Records that the replicas responded when the store's batch count was `batches`.
     pub(super) fn note_answered(&mut self, batches: u64) {
         self.answered_at = batches;
     }
 
-    /// Whether its copies have answered since the store had taken so many batches.
+    /// Returns whether the replicas have responded since the store's batch count was `batches`.
     pub(super) fn has_answered_since(&self, batches: u64) -> bool {
         self.answered_at >= batches
     }
 
-    /// A batch was appended.
+    /// Adds a newly appended batch.
     pub(super) fn push(
         &mut self,
         base_offset: Offset,
@@ -82,7 +82,7 @@ impl Uncommitted {
         self.batches.push_back(Waiting { base_offset, next_offset, bytes, ticket, duplicates: Vec::new() });
     }
 
-    /// Lets `ticket` wait for a batch that was appended before, perhaps by a leader before this one.
+    /// Makes `ticket` wait for a batch that was appended earlier, possibly by a previous leader.
     pub(super) fn wait_for(&mut self, base_offset: Offset, next_offset: Offset, ticket: Ticket) {
         let place = self.batches.partition_point(|batch| batch.base_offset < base_offset);
         match self.batches.get_mut(place) {
@@ -95,8 +95,8 @@ impl Uncommitted {
         }
     }
 
-    /// Everything below `offset` is committed, and everything below `answered` is on as many copies as it has to be: whoever
-    /// waited for that.
+    /// Records that everything below `offset` is committed and everything below `answered` is on enough replicas. Returns the requests that
+    /// can be acknowledged.
     pub(super) fn take_committed(&mut self, offset: Offset, answered: Offset) -> Vec<Committed> {
         while let Some(batch) = self.batches.pop_front_if(|batch| batch.next_offset <= offset) {
             self.bytes -= batch.bytes;
@@ -115,24 +115,24 @@ impl Uncommitted {
         committed
     }
 
-    /// Whether somebody waits for further copies of what is committed.
+    /// Returns whether a request is waiting for more replicas to receive committed records.
     pub(super) fn has_unanswered(&self) -> bool {
         !self.unanswered.is_empty()
     }
 
-    /// There will be no further copies for now.
+    /// Takes the tickets of the requests that wait for more replicas.
     pub(super) fn take_unanswered(&mut self) -> Vec<Ticket> {
         let batches = self.unanswered.drain(..);
         batches.flat_map(|batch| batch.ticket.into_iter().chain(batch.duplicates)).collect()
     }
 
-    /// The records below `upto` are deleted here, where the log ends at `end`: `ticket` waits until something behind that is committed.
-    /// Without one, that is only remembered then.
+    /// Records the local deletion of the records below `upto`, made when the log ended at `end`. It takes effect, and `ticket` if any
+    /// completes, once an entry after `end` is committed.
     pub(super) fn wait_for_deletion(&mut self, upto: Offset, end: Position, ticket: Option<Ticket>) {
         self.deletions.push_back(Deletion { upto, end, ticket });
     }
 
-    /// Everything before `committed` is: whoever waited for that, and up to where the records are deleted for good.
+    /// Records that everything before `committed` is committed. Returns the completed deletions' tickets and offsets.
     pub(super) fn take_deleted(&mut self, committed: Position) -> Vec<(Ticket, Offset)> {
         let mut deleted = Vec::new();
         while let Some(deletion) = self.deletions.pop_front_if(|deletion| deletion.end < committed) {
@@ -142,22 +142,22 @@ impl Uncommitted {
         deleted
     }
 
-    /// Whether the records below `offset` are known to be deleted wherever the partition may be led.
+    /// Returns whether the records below `offset` are known to be deleted on every possible leader.
     pub(super) fn has_deleted(&self, offset: Offset) -> bool {
         offset <= self.deleted_upto
     }
 
-    /// Behind what something has to be committed for the first who waits for a deletion.
+    /// Returns the position after which an entry must be committed to complete the first waiting deletion.
     pub(super) fn deletion_waits_behind(&self) -> Option<Position> {
         self.deletions.iter().find(|deletion| deletion.ticket.is_some()).map(|deletion| deletion.end)
     }
 
-    /// Whoever waits for a deletion waits no longer.
+    /// Removes the pending deletions and returns their tickets.
     pub(super) fn take_deletions(&mut self) -> Vec<Ticket> {
         self.deletions.drain(..).filter_map(|deletion| deletion.ticket).collect()
     }
 
-    /// Whoever waits for a majority waits no longer; the batches do.
+    /// Takes the tickets of the requests that wait for a majority. Their batches stay tracked.
     pub(super) fn take_tickets(&mut self) -> Vec<Ticket> {
         let take = |batch: &mut Waiting| {
             batch.ticket.take().into_iter().chain(core::mem::take(&mut batch.duplicates))
@@ -167,7 +167,7 @@ impl Uncommitted {
         tickets
     }
 
-    /// Nobody here will learn what becomes of them.
+    /// Removes all batches and deletions, whose outcome this node will not learn, and returns their tickets.
     pub(super) fn take_all(&mut self) -> Vec<Ticket> {
         self.bytes = 0;
         self.unanswered.extend(self.batches.drain(..));

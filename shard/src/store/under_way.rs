@@ -1,8 +1,8 @@
-//! Writes and syncs of the log that have not ended, and writes that the disk has no room for.
+//! Tracks in-flight log writes and syncs, and retries writes for which the disk has no space.
 //!
-//! Log files are there, block by block, before a group is written to one. Filesystems that copy what is written over need room
-//! all the same, and btrfs needs some for its own trees even where it writes in place. Such a write is done again until there
-//! is room: the same bytes at the same place, so that it does not matter how much of them the one before it has left there.
+//! Every block of a log file is allocated before a commit group is written to it. Copy-on-write filesystems still need space, and btrfs
+//! needs some for its own trees even when it writes in place. Such a write is retried until there is space. It writes the same bytes to the
+//! same position, so it does not matter how much an earlier attempt wrote.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -17,17 +17,17 @@ use crate::time::{Mono, Now};
 use super::token::StoreToken;
 use super::{RETRY_AFTER, Store, resident};
 
-/// How long anybody waits for room on the disk: as long as for room in memory and log.
+/// How long a request waits for disk space. The same as the wait for memory or log space.
 const ROOM_WITHIN: Duration = Duration::from_secs(5);
 
-/// Writes of log groups that have not ended, oldest first, and a sync of the log.
+/// The in-flight writes of commit groups, oldest first, and the in-flight log sync.
 #[derive(Debug, Default)]
 pub(super) struct UnderWay {
     writes: VecDeque<GroupWriting>,
     pub(super) sync: Option<Mono>,
-    /// Writes that were put off are begun again at this time.
+    /// When the postponed writes are retried.
     retry_at: Option<Mono>,
-    /// Since when the disk has had no room for what the log has taken.
+    /// Since when the disk has had no space for entries that the log has accepted.
     held_up_since: Option<Mono>,
 }
 
@@ -36,9 +36,9 @@ struct GroupWriting {
     group: Sequence,
     since: Mono,
     operation: FileOperation,
-    /// The disk had no room for it, and it has not ended since.
+    /// The write failed for lack of disk space and has not succeeded since.
     lacks_room: bool,
-    /// It is to be begun again.
+    /// The write is waiting for a retry.
     is_put_off: bool,
 }
 
@@ -51,7 +51,7 @@ impl GroupWriting {
 }
 
 impl UnderWay {
-    /// Begins to write a group.
+    /// Starts writing a commit group.
     pub(super) fn begin<M>(
         &mut self,
         group: Sequence,
@@ -64,12 +64,12 @@ impl UnderWay {
         self.writes.push_back(writing);
     }
 
-    /// A group is written.
+    /// Records that a commit group has been written.
     pub(super) fn handle_written(&mut self, group: Sequence) {
         self.writes.retain(|writing| writing.group != group);
     }
 
-    /// The disk had no room to write a group.
+    /// Postpones a commit group's write after it failed for lack of disk space.
     pub(super) fn put_off(&mut self, group: Sequence, now: Mono) {
         for writing in self.writes.iter_mut().filter(|writing| writing.group == group) {
             (writing.lacks_room, writing.is_put_off) = (true, true);
@@ -77,12 +77,12 @@ impl UnderWay {
         self.retry_at.get_or_insert(now + RETRY_AFTER);
     }
 
-    /// There may be room for the writes that were put off.
+    /// Makes the retry due now, because space may have been freed.
     pub(super) fn hurry(&mut self, now: Mono) {
         self.retry_at = self.retry_at.map(|due| due.min(now));
     }
 
-    /// Begins the writes again that were put off, if it is time.
+    /// Retries the postponed writes if they are due.
     pub(super) fn retry<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         if self.retry_at.take_if(|due| *due <= now).is_some() {
             let put_off = self.writes.iter_mut().filter(|writing| writing.is_put_off);
@@ -90,17 +90,17 @@ impl UnderWay {
         }
     }
 
-    /// When there is something to do although nothing happens.
+    /// Returns when the postponed writes are retried.
     pub(super) fn deadline(&self) -> Option<Mono> {
         self.retry_at
     }
 
-    /// Whether the disk has no room for one of the writes.
+    /// Returns whether a write is stalled for lack of disk space.
     pub(super) fn lacks_room(&self) -> bool {
         self.writes.iter().any(|writing| writing.lacks_room)
     }
 
-    /// Since when the oldest of all that has not ended is under way.
+    /// Returns the start time of the oldest unfinished write or sync.
     pub(super) fn since(&self) -> Option<Mono> {
         let write = self.writes.front().map(|writing| writing.since);
         [write, self.sync].into_iter().flatten().min()
@@ -108,26 +108,26 @@ impl UnderWay {
 }
 
 impl Store {
-    /// Whether the disk has no room for what the log has taken, not even to write over what is there: nothing becomes durable
-    /// until it has.
+    /// Returns whether the disk has no space for entries that the log has accepted, not even to overwrite existing blocks. Nothing becomes
+    /// durable until it has.
     pub fn is_log_held_up(&self) -> bool {
         self.under_way.lacks_room() || self.preparation.is_disk_full() && self.commit.waits_for_file()
     }
 
-    /// Whether that has been so for longer than anybody is to wait for it.
+    /// Returns whether the log has been stalled by a full disk for longer than a request may wait.
     pub fn is_log_held_up_for_long(&self, now: Mono) -> bool {
         self.under_way.held_up_since.is_some_and(|since| now.since(since) >= ROOM_WITHIN)
     }
 
-    /// Answers whoever has waited for room for long; to be called every turn. What was sent becomes durable all the same once there
-    /// is some. Changes of metadata wait on: nothing can be decided before it is known what became of them.
+    /// Times out the requests that have waited too long for disk space. Call this every iteration. Their batches still become durable once
+    /// there is space. Metadata changes keep waiting, because nothing can be decided until their outcome is known.
     pub fn answer_held_up(&mut self, now: Mono) {
         let is_held_up = self.is_log_held_up();
         self.under_way.held_up_since = self.under_way.held_up_since.or(Some(now)).filter(|_| is_held_up);
         if self.is_log_held_up_for_long(now) {
             let metadata = self.slots.get(&PartitionId::METADATA).copied();
             let mut tickets = self.pending.take_tickets_but(metadata);
-            // Whoever waits for a majority waits for this disk, too: other copies are not sent what has no room here.
+            // Requests that wait for a majority depend on this disk too: other replicas are not sent what has no space here.
             for slot in self.pending.slots().into_iter().filter(|slot| Some(*slot) != metadata) {
                 tickets.extend(resident(&mut self.residents, slot).uncommitted.take_tickets());
             }
@@ -135,15 +135,15 @@ impl Store {
         }
     }
 
-    /// Nothing more is written, and what was is synced.
+    /// Ends an iteration of an abandoned store: writes nothing more, and syncs what was written.
     pub(super) fn finish_abandoned<M>(&mut self, now: Now, effects: &mut Effects<M>) {
         if !self.leaves_log_unfinished() {
             self.sync_log(now, effects);
         }
     }
 
-    /// Whether the log ends with groups that were given up because the disk has no room for them: the next start finds out what
-    /// there is of them, as after a crash.
+    /// Returns whether the log ends with commit groups that were abandoned for lack of disk space. The next startup recovers what there is
+    /// of them, as after a crash.
     pub fn leaves_log_unfinished(&self) -> bool {
         self.abandoned && self.under_way.lacks_room()
     }

@@ -1,7 +1,6 @@
-//! Which segment is inspected next: those that wait for an index file first, and all of them over and over.
+//! Schedules segment inspections: first the segments that need an index file, and all segments periodically.
 //!
-//! One inspection of each kind at a time, beside the loop. Nothing waits for one but the removal of its own segment,
-//! which cancels it.
+//! One inspection of each kind runs at a time, in the background. Only the removal of the inspected segment waits for it, and cancels it.
 
 use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
@@ -18,30 +17,30 @@ use crate::inspection::{Inspected, InspectionKind, InspectionRequest, Sound, Uns
 use crate::partition::segments::SegmentAge;
 use crate::time::{Mono, Now};
 
-/// How fast segments are inspected, and how often, and how often it is asked which of them may go.
+/// Rates and intervals of inspection, retention and compaction.
 #[derive(Clone, Debug)]
 pub struct UpkeepConfig {
-    /// Between two looks for records that retention lets go.
+    /// Interval between retention checks.
     pub retention_every: Duration,
-    /// How fast a segment is read that waits for its index file, in bytes a second.
+    /// Read rate for sealing a segment that needs an index file, in bytes per second.
     pub seal_bytes_per_second: u64,
-    /// How fast all of them are read over and over, in bytes a second.
+    /// Read rate of the scrub, in bytes per second.
     pub scrub_bytes_per_second: u64,
-    /// The scrub begins so long after the start.
+    /// Delay from startup to the first scrub.
     pub scrub_after: Duration,
-    /// It begins anew at the earliest so long after it began; `None` leaves what rots to readers.
+    /// Minimum interval between the starts of two scrubs. With `None`, corruption is found only by readers.
     pub scrub_every: Option<Duration>,
-    /// Between two looks for partitions to be compacted.
+    /// Interval between scans for partitions to compact.
     pub compaction_every: Duration,
-    /// How fast that reads and writes segments, in bytes a second.
+    /// Rate at which compaction reads and writes segments, in bytes per second.
     pub compaction_bytes_per_second: u64,
-    /// Keys that it remembers at a time.
+    /// Maximum number of keys that compaction holds in memory.
     pub compaction_keys_max: usize,
 }
 
 impl Default for UpkeepConfig {
-    /// Retention every half minute: ages are days, and Kafka looks every five minutes. Inspections at 128 MiB/s and
-    /// 16 MiB/s; the scrub from a minute after the start, once a day. Compaction every 5 seconds.
+    /// Retention runs every 30 seconds, which is ample: ages are days, and Kafka checks every five minutes. Sealing reads 128 MiB/s and the
+    /// scrub 16 MiB/s. The scrub starts a minute after startup and runs daily. Compaction is checked every 5 seconds.
     fn default() -> Self {
         Self {
             retention_every: Duration::from_secs(30),
@@ -56,48 +55,48 @@ impl Default for UpkeepConfig {
     }
 }
 
-/// How long to wait before it is tried again where nothing can be inspected, for want of an executor, descriptors or room;
-/// twice as long each time that nothing came of that, up to an hour.
+/// Initial backoff when inspection is impossible for lack of an executor, descriptors or disk space. It doubles with each failure, up to an
+/// hour.
 const REST: Duration = Duration::from_secs(60);
 const REST_MAX: Duration = Duration::from_secs(60 * 60);
 
-/// A segment, by the names of its partition and its first record.
+/// Identifies a segment by partition and base offset.
 type SegmentName = (PartitionId, Offset);
 
-/// What is inspected, and what is to be.
+/// The running and pending inspections.
 #[derive(Debug)]
 pub(super) struct Upkeep {
     config: UpkeepConfig,
-    /// Without an index file, as far as is known; in the order in which that was found out.
+    /// Segments known to lack an index file, in order of discovery.
     unsealed: VecDeque<SegmentName>,
-    /// The same, to be asked by name.
+    /// The segments in `unsealed`, as a set for lookups.
     awaited: BTreeSet<SegmentName>,
     under_way: Vec<UnderWay>,
     scrub: Scrub,
-    /// Found damaged, and not sound since.
+    /// Segments found corrupt and not found sound since.
     corrupt: BTreeSet<SegmentName>,
-    /// Nothing could be inspected: nothing is before this time.
+    /// After a failed attempt, no inspection starts before this time.
     rests_until: Option<Mono>,
-    /// How long it rests the next time.
+    /// The next backoff.
     rest: Duration,
-    /// The last inspection that came to nothing found the disk full.
+    /// Whether the last failed inspection found the disk full.
     lacked_disk_room: bool,
 }
 
 #[derive(Debug)]
 struct UnderWay {
     request: InspectionRequest,
-    /// As it was when the inspection began: void if it has moved.
+    /// The partition's truncation count when the inspection began. The result is void if it has changed.
     truncations: u64,
     is_cancelled: bool,
 }
 
-/// How far the scrub has come.
+/// The progress of the scrub.
 #[derive(Debug, Default)]
 struct Scrub {
     /// The segment that was inspected last in this pass.
     last: Option<SegmentName>,
-    /// The one before.
+    /// The segment inspected before `last`.
     before: Option<SegmentName>,
     began: Option<Mono>,
     due: Option<Mono>,
@@ -118,7 +117,7 @@ impl Upkeep {
         }
     }
 
-    /// The index file of a segment is missing.
+    /// Queues a segment for sealing, which writes its missing index file.
     pub(super) fn want(&mut self, partition: PartitionId, base: Offset) {
         if self.awaited.insert((partition, base)) {
             self.unsealed.push_back((partition, base));
@@ -133,7 +132,7 @@ impl Upkeep {
         self.under_way.iter().any(|under_way| is_its(&under_way.request))
     }
 
-    /// When there is something to do although nothing happens.
+    /// Returns when the next scrub step or retry is due.
     pub(super) fn deadline(&self) -> Option<Mono> {
         let scrub = self.scrub.due.filter(|_| !self.is_under_way(InspectionKind::Scrub));
         let scrub = scrub.map(|due| self.rests_until.map_or(due, |until| until.max(due)));
@@ -141,7 +140,7 @@ impl Upkeep {
         [scrub, self.rests_until.filter(|_| has_unsealed)].into_iter().flatten().min()
     }
 
-    /// Nothing came of an inspection, for reasons that may pass.
+    /// Backs off and requeues an inspection that failed for a transient reason.
     fn put_off(&mut self, now: Mono, kind: InspectionKind, name: SegmentName) {
         if self.rests_until.is_none_or(|until| until <= now) {
             self.rests_until = Some(now + self.rest);
@@ -159,7 +158,7 @@ impl Upkeep {
 }
 
 impl Store {
-    /// Begins the inspections that are due, and ends those that something waits for.
+    /// Starts the inspections that are due, and cancels those that block a removal or the shutdown.
     pub(super) fn keep_up<M>(&mut self, now: Now, effects: &mut Effects<M>) {
         if self.upkeep.config.scrub_every.is_some() {
             let scrub_after = self.upkeep.config.scrub_after;
@@ -186,15 +185,15 @@ impl Store {
         }
     }
 
-    /// Looks at all records of a segment soon, for the newest time among them.
+    /// Schedules a scan of a segment's records to find their newest timestamp.
     pub(super) fn want_newest_time(&mut self, (id, base): SegmentName) {
-        // What is damaged has no such proof.
+        // A corrupt segment cannot establish its newest timestamp.
         if !self.unserved.contains(&(id, base)) && !self.upkeep.corrupt.contains(&(id, base)) {
             self.upkeep.want(id, base);
         }
     }
 
-    /// The same for all segments of a partition of which no time is known, and younger records may have one.
+    /// Calls `want_newest_time` for each segment of a partition whose newest timestamp is unknown although its records may have one.
     pub fn want_newest_times(&mut self, id: PartitionId) {
         let Some(partition) = self.partition(id) else { return };
         let is_open =
@@ -204,31 +203,30 @@ impl Store {
         open.into_iter().for_each(|base| self.want_newest_time((id, base)));
     }
 
-    /// Whether nothing can be inspected: the last attempt came to nothing for want of an executor, descriptors or memory. That of room on the
-    /// disk is told apart, and passes with it.
+    /// Returns whether inspections are blocked because the last attempt lacked an executor, descriptors or memory. A full disk is reported
+    /// separately, and its effect ends when space is freed.
     pub fn is_upkeep_held_up(&self) -> bool {
         self.upkeep.rest > REST && !self.upkeep.lacked_disk_room
     }
 
-    /// Segments that inspections have found damaged since the start, and that are still there as they were.
+    /// Returns the number of segments that inspections have found corrupt since startup and that still exist unrepaired.
     pub fn segments_corrupt(&self) -> usize {
         self.upkeep.corrupt.iter().filter(|&&segment| self.has_segment(segment)).count()
     }
 
-    /// All that was stored of a partition makes way for something else: what was wrong with it does not matter any more, even if new
-    /// segments have the same names.
+    /// Clears a partition's corruption records when all its data is replaced, since new segments may reuse the names.
     pub(super) fn forget_damage(&mut self, id: PartitionId) {
         self.unserved.retain(|(partition, _)| *partition != id);
         self.upkeep.corrupt.retain(|(partition, _)| *partition != id);
     }
 
-    /// An inspection has ended.
+    /// Handles the result of an inspection.
     pub fn handle_inspected(&mut self, now: Now, inspected: Inspected) {
         let Inspected { request, result } = inspected;
         let place = self.upkeep.under_way.iter().position(|under_way| under_way.request == request);
         let under_way = self.upkeep.under_way.remove(place.expect("an inspection ends once"));
         if request.kind == InspectionKind::Scrub {
-            // Small segments take their turn one by one, too.
+            // Pause between segments, so that small ones are paced too.
             self.upkeep.scrub.due = Some(now.mono + Duration::from_millis(10));
         }
         let (id, base, name) = (request.partition, request.extent.base, request.extent.name());
@@ -243,7 +241,7 @@ impl Store {
                     resident(&mut self.residents, slot).partition.prove_newest_time(&request.extent, newest);
                 }
                 self.upkeep.rest = REST;
-                // Somebody has put it back as it was.
+                // A previously corrupt file has been restored.
                 self.unserved.remove(&(id, base));
                 self.upkeep.corrupt.remove(&(id, base));
                 if index_was_written && is_current {
@@ -261,7 +259,7 @@ impl Store {
                 self.upkeep.lacked_disk_room = false;
                 self.upkeep.put_off(now.mono, request.kind, (id, base));
             }
-            // The index file is written when there is room; without it reads take longer.
+            // The index file is written once there is space. Until then reads are slower.
             Err(Unsound::Failed { error, .. }) if error.is_shortage() => {
                 self.counters.inspections_failed += 1;
                 self.upkeep.lacked_disk_room = error == FileError::Full;
@@ -272,7 +270,7 @@ impl Store {
                     self.upkeep.want(id, base);
                 }
             }
-            // What was read may be void, and its file gone for good reason.
+            // The data read may be obsolete, and its file may have been removed legitimately.
             Err(_) if !is_current => {}
             Err(Unsound::Damaged { position, reason }) => {
                 self.note_corrupt((id, base));
@@ -290,7 +288,7 @@ impl Store {
             }
             Err(Unsound::Failed { path, error }) => {
                 self.counters.inspections_failed += 1;
-                // An index file only spares readers time.
+                // A failed index file is not damage: it only speeds up reads.
                 if path == segment_file_name(id, name) {
                     self.damaged.insert(id);
                 }
@@ -299,7 +297,7 @@ impl Store {
         }
     }
 
-    /// An inspection has found a segment damaged.
+    /// Records that an inspection found a segment corrupt.
     fn note_corrupt(&mut self, segment: SegmentName) {
         self.counters.segments_damaged += 1;
         let mut corrupt = core::mem::take(&mut self.upkeep.corrupt);
@@ -308,7 +306,7 @@ impl Store {
         self.upkeep.corrupt = corrupt;
     }
 
-    /// The next segment of the scrub, or the end of its pass.
+    /// Scrubs the next segment, or ends the pass.
     fn scrub_next<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         let began = *self.upkeep.scrub.began.get_or_insert(now);
         match self.sealed_after(self.upkeep.scrub.last) {
@@ -345,7 +343,7 @@ impl Store {
         effects.push(Effect::Inspect { request });
     }
 
-    /// The segment that has waited longest for its index file. One that is being inspected already waits on.
+    /// Returns the segment that has waited longest for its index file. One that is already being inspected stays queued.
     fn next_unsealed(&mut self) -> Option<(PartitionId, SegmentExtent)> {
         let mut place = 0;
         while let Some(&(id, base)) = self.upkeep.unsealed.get(place) {
@@ -362,7 +360,7 @@ impl Store {
         None
     }
 
-    /// The first segment behind `last` that can be inspected.
+    /// Returns the first segment after `last` that can be inspected.
     fn sealed_after(&self, last: Option<SegmentName>) -> Option<(PartitionId, SegmentExtent)> {
         let (first, behind) = last.unwrap_or((PartitionId::default(), Offset(-1)));
         self.slots.range(first..).find_map(|(&id, _)| {
@@ -374,7 +372,7 @@ impl Store {
         })
     }
 
-    /// What counts of a segment that grows no more and stays.
+    /// Returns the extent of a segment if it is closed and not being removed.
     fn sealed_extent(&self, (id, base): SegmentName) -> Option<SegmentExtent> {
         let segments = self.partition(id)?.segments();
         let extent = *segments.based(base)?;

@@ -1,4 +1,4 @@
-//! Connections that cannot be used yet: what has to be known of them, and whose handshake goes on next.
+//! Tracks connections whose handshake is incomplete, and schedules their handshake steps.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,53 +13,53 @@ use crate::effect::{DialToken, Effect};
 use crate::event::{ConnectionId, Ends, Listener};
 use crate::time::Mono;
 
-/// Steps of handshakes that are handed out to be computed at a time: few, so that other nodes pass all clients that wait.
+/// Maximum number of handshake steps handed to threads at a time. Kept small so that other nodes overtake waiting clients.
 const COMPUTING_MAX: usize = 16;
 
-/// Somebody who has connected, or was dialled.
+/// An accepted or dialled connection that is not usable yet.
 #[derive(Debug)]
 pub(super) struct Arriving {
     pub(super) way: Way,
-    /// When it is given up.
+    /// The handshake's deadline.
     pub(super) until: Mono,
     pub(super) stage: Stage,
-    /// Arrived, and not looked at by the handshake.
+    /// Received bytes that the handshake has not processed.
     pub(super) arrived: BytesMut,
-    /// The first byte that has arrived: it tells what the other end speaks.
+    /// The first byte received, which identifies the peer's protocol.
     pub(super) first: Option<u8>,
-    /// All that has arrived.
+    /// Total number of bytes received.
     pub(super) arrived_bytes: usize,
-    /// To be sent.
+    /// Bytes waiting to be sent.
     pub(super) due: Vec<u8>,
     pub(super) is_sending: bool,
 }
 
-/// How a connection has come about.
+/// Whether a connection was accepted or dialled.
 #[derive(Debug)]
 pub(super) enum Way {
     Accepted(Listener, Option<Ends>),
     Dialled(DialToken, Dial),
 }
 
-/// A connection that the host has asked for.
+/// An outgoing connection that the host has requested.
 #[derive(Clone, Debug)]
 pub(super) struct Dial {
     pub(super) address: String,
     pub(super) until: Mono,
-    /// The other end does not know TLS.
+    /// The peer does not support TLS.
     pub(super) is_plain: bool,
 }
 
-/// How far a handshake is.
+/// The progress of a handshake.
 #[derive(Debug)]
 pub(super) enum Stage {
-    /// Waits for the other end, or for its turn to be computed.
+    /// Waiting for the peer, or for a thread to compute the next step.
     Waits(Start),
-    /// A thread has it.
+    /// A thread is computing a step.
     Computing,
 }
 
-/// Where its next step begins.
+/// The state from which the next handshake step starts.
 #[derive(Debug)]
 pub(super) enum Start {
     Accepting(Arc<ServerConfig>),
@@ -67,19 +67,19 @@ pub(super) enum Start {
     Further(Box<Channel>),
 }
 
-/// What a step has led to.
+/// The result of a handshake step.
 #[derive(Debug)]
 pub(super) struct Shaken {
     pub(super) channel: Box<Channel>,
-    /// What the other end said behind the handshake.
+    /// Application data that the peer sent after the handshake.
     pub(super) plain: BytesMut,
-    /// What it is to be sent.
+    /// Bytes to send to the peer.
     pub(super) due: Vec<u8>,
     pub(super) standing: Result<Standing, Error>,
 }
 
 impl Start {
-    /// Goes on with what has arrived. Takes up to half a millisecond.
+    /// Runs a handshake step on the received bytes. Takes up to half a millisecond.
     pub(super) fn shake(self, arrived: &[u8]) -> Result<Shaken, Error> {
         let mut channel = match self {
             Self::Accepting(config) => Box::new(Channel::accepting(config)?),
@@ -102,7 +102,7 @@ impl Arriving {
         Self { way, until, stage, arrived, first: None, arrived_bytes: 0, due, is_sending: false }
     }
 
-    /// Whose turn it is first.
+    /// Returns whether the peer is a node or a client.
     pub(super) const fn party(&self) -> Party {
         match self.way {
             Way::Accepted(Listener::Peer, _) | Way::Dialled(..) => Party::Node,
@@ -110,7 +110,8 @@ impl Arriving {
         }
     }
 
-    /// Other nodes come first, then who has waited for an answer already: if there is not enough time for all, some arrive all the same.
+    /// Returns the scheduling priority, lowest first: other nodes, then clients in mid-handshake. Under overload some handshakes thus still
+    /// complete.
     pub(super) const fn urgency(&self) -> usize {
         match (self.party(), &self.stage) {
             (Party::Node, _) => 0,
@@ -119,7 +120,7 @@ impl Arriving {
         }
     }
 
-    /// What is to be sent next, if anything.
+    /// Returns the next send, if any.
     pub(super) fn poll_send<M>(&mut self, id: ConnectionId) -> Option<Effect<M>> {
         if self.is_sending || self.due.is_empty() {
             return None;
@@ -129,32 +130,32 @@ impl Arriving {
         Some(Effect::Send { connection: id, segments })
     }
 
-    /// A send is out.
+    /// Handles a completed send and returns the next one, if any.
     pub(super) fn handle_sent<M>(&mut self, id: ConnectionId) -> Option<Effect<M>> {
         self.is_sending = false;
         self.poll_send(id)
     }
 }
 
-/// Whose connections share the room that there is.
+/// The kind of peer. Each kind has its own limits on pending handshakes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Party {
     Node,
     Client,
 }
 
-/// Who is there, and whose turn it is.
+/// The pending handshakes and their queue.
 #[derive(Debug, Default)]
 pub(super) struct Arrivals {
-    /// Who has connected here. The number of those that were dialled is the host's to bound.
+    /// The accepted connections of each kind of peer. The host bounds the number of dialled ones.
     crowds: [Crowd; 2],
-    /// By urgency, in the order of their coming; those that have gone are passed over.
+    /// One FIFO queue per priority. Closed connections are skipped.
     waiting: [VecDeque<ConnectionId>; 3],
     computing: usize,
 }
 
 impl Arrivals {
-    /// What all of them have sent.
+    /// Returns the total bytes received on pending connections.
     pub(super) fn bytes(&self) -> usize {
         self.crowds.iter().map(Crowd::bytes).sum()
     }
@@ -163,12 +164,13 @@ impl Arrivals {
         &mut self.crowds[party as usize]
     }
 
-    /// The handshake of one can go on.
+    /// Queues a connection whose handshake can proceed.
     pub(super) fn wait(&mut self, urgency: usize, id: ConnectionId) {
         self.waiting[urgency].push_back(id);
     }
 
-    /// The next one to be computed, if a thread may have it now; [`handle_computed`](Self::handle_computed) follows if it gets it.
+    /// Returns the next connection to compute a step for, if below the limit. [`handle_computed`](Self::handle_computed) follows if a step
+    /// is started.
     pub(super) fn poll_next(&mut self) -> Option<ConnectionId> {
         if self.computing == COMPUTING_MAX {
             return None;

@@ -1,5 +1,5 @@
-//! One end of an encrypted connection: ciphertext in, plaintext out, and the other way round. What is rustls's own way to say that
-//! stands here and nowhere else.
+//! One end of a TLS connection, which decrypts incoming and encrypts outgoing bytes. All use of rustls's connection API is confined to this
+//! module.
 
 use core::fmt;
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use rustls::unbuffered::{
 };
 use rustls::{ClientConfig, CommonState, Error, InvalidMessage, ServerConfig};
 
-/// One end.
+/// One end of a TLS connection.
 #[derive(Debug)]
 pub(super) struct Channel {
     side: Side,
-    /// What a record, or a message of several records, is still missing the end of. rustls remembers places in it.
+    /// The received part of an incomplete record or multi-record message. rustls keeps positions into this buffer.
     received: BytesMut,
     has_ended: bool,
 }
@@ -28,18 +28,18 @@ enum Side {
     Server(UnbufferedServerConnection),
 }
 
-/// How far a connection is.
+/// The state of a TLS connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
-    /// More has to arrive before anything can be said.
+    /// The handshake needs more input before application data can be sent.
     Shaking,
-    /// Both ends may speak.
+    /// Both ends may send.
     Open,
-    /// The other end has said that it will say no more. It still listens.
+    /// The peer has closed its sending side, but can still receive.
     Ended,
 }
 
-/// What to say once something may be said.
+/// What to do once application data may be sent.
 #[derive(Clone, Copy)]
 enum Wish<'a> {
     Nothing,
@@ -47,22 +47,22 @@ enum Wish<'a> {
     End,
 }
 
-/// What one step of rustls has led to.
+/// The outcome of one rustls step.
 enum Step {
-    /// There may be a next one.
+    /// Another step may make progress.
     GoesOn,
     PeerClosed,
-    /// Nothing happens before more arrives.
+    /// No progress is possible until more bytes arrive.
     Waits,
 }
 
 impl Channel {
-    /// The end of who was dialled.
+    /// Creates the server end.
     pub(super) fn accepting(config: Arc<ServerConfig>) -> Result<Self, Error> {
         UnbufferedServerConnection::new(config).map(|connection| Self::of(Side::Server(connection)))
     }
 
-    /// The end of who has dialled `name`.
+    /// Creates the client end of a connection to `name`.
     pub(super) fn dialling(config: Arc<ClientConfig>, name: ServerName<'static>) -> Result<Self, Error> {
         UnbufferedClientConnection::new(config, name).map(|connection| Self::of(Side::Client(connection)))
     }
@@ -71,26 +71,26 @@ impl Channel {
         Self { side, received: BytesMut::new(), has_ended: false }
     }
 
-    /// The certificates that the other end has shown, its own first.
+    /// Returns the peer's certificate chain, leaf first.
     pub(super) fn certificates(&self) -> Vec<Bytes> {
         let shown = self.side.common().peer_certificates().unwrap_or_default();
         shown.iter().map(|certificate| Bytes::copy_from_slice(certificate)).collect()
     }
 
-    /// Whether this is the end of who has dialled.
+    /// Returns whether this is the client end.
     pub(super) const fn has_dialled(&self) -> bool {
         matches!(self.side, Side::Client(_))
     }
 
-    /// Bytes that it holds of what has not arrived whole.
+    /// Returns the number of buffered bytes of incomplete records.
     pub(super) fn held_bytes(&self) -> usize {
         self.received.len()
     }
 
-    /// Takes in what has arrived: puts what that says behind `plain`, and what has to be sent for it behind `out`.
+    /// Processes received bytes. Appends the plaintext to `plain`, and any bytes to send in response to `out`.
     ///
     /// # Errors
-    /// When it is not what it has to be; [`last_words`](Self::last_words) say so to the other end.
+    /// Returns an error if the input is invalid. [`last_words`](Self::last_words) then yields the alert for the peer.
     pub(super) fn receive(
         &mut self,
         arrived: &[u8],
@@ -99,27 +99,27 @@ impl Channel {
     ) -> Result<Standing, Error> {
         self.received.extend_from_slice(arrived);
         let standing = self.go_on(Wish::Nothing, plain, out)?;
-        // rustls would gather messages of many records, which nobody needs once the handshake is over.
+        // rustls would buffer multi-record messages, which are not needed after the handshake.
         if standing == Standing::Open && self.received.len() > WIRE_BYTES_MAX {
             return Err(Error::InvalidMessage(InvalidMessage::MessageTooLarge));
         }
         Ok(standing)
     }
 
-    /// Puts the ciphertext of `said` behind `out`. Only for one that is open.
+    /// Encrypts the data and appends the ciphertext to `out`. The connection must be open.
     pub(super) fn send(&mut self, said: &[u8], out: &mut Vec<u8>) -> Result<(), Error> {
         self.speak(Wish::Say(said), out)
     }
 
-    /// Says to the other end that it will hear no more.
+    /// Appends a `close_notify` alert to `out`.
     pub(super) fn end(&mut self, out: &mut Vec<u8>) -> Result<(), Error> {
         self.speak(Wish::End, out)
     }
 
-    /// What the other end is to be told after an error.
+    /// Appends the alert to send to the peer after an error to `out`.
     pub(super) fn last_words(&mut self, out: &mut Vec<u8>) {
         while self.side.common().wants_write() {
-            // It has failed already.
+            // The connection has already failed.
             let _ = self.side.step(&mut self.received, Wish::Nothing, &mut BytesMut::new(), out);
         }
     }
@@ -141,13 +141,13 @@ impl Channel {
                 Step::Waits => break,
             }
         }
-        // Nobody looks at what comes behind the end. An idle connection holds no memory for receiving.
+        // Data after `close_notify` is ignored. An idle connection holds no receive buffer.
         if self.has_ended || self.received.is_empty() {
             self.received = BytesMut::new();
         }
         Ok(match self.has_ended {
             true => Standing::Ended,
-            // A server may speak before it knows who listens, which nothing here wants to.
+            // A server may send before the client is authenticated, which is never wanted here.
             false if self.side.common().is_handshaking() => Standing::Shaking,
             false => Standing::Open,
         })
@@ -169,7 +169,7 @@ impl Side {
         }
     }
 
-    /// Goes on by one step, and says how many bytes at the front of `received` are done with.
+    /// Runs one step. Also returns how many bytes at the front of `received` were consumed.
     fn step(
         &mut self,
         received: &mut [u8],
@@ -201,7 +201,7 @@ fn settle<D>(
             Ok(Step::GoesOn)
         }
         ConnectionState::EncodeTlsData(data) => encode(data, out).map(|()| Step::GoesOn),
-        // What was encoded leaves in its order, and nothing here waits for that.
+        // Encoded data is sent in order, and nothing here waits for the transmission.
         ConnectionState::TransmitTlsData(data) => {
             data.done();
             Ok(Step::GoesOn)
@@ -209,7 +209,7 @@ fn settle<D>(
         ConnectionState::PeerClosed => Ok(Step::PeerClosed),
         ConnectionState::WriteTraffic(traffic) => speak(traffic, wish, out).map(|()| Step::Waits),
         ConnectionState::BlockedHandshake | ConnectionState::Closed => Ok(Step::Waits),
-        other => Err(Error::General(format!("not foreseen: {other:?}"))),
+        other => Err(Error::General(format!("unexpected TLS state: {other:?}"))),
     });
     (discard, step)
 }
@@ -237,20 +237,20 @@ fn speak<D>(mut traffic: WriteTraffic<'_, D>, wish: Wish<'_>, out: &mut Vec<u8>)
     }
 }
 
-/// Most bytes of a record's content.
+/// Maximum payload size of a record.
 pub(super) const RECORD_BYTES: usize = 16 * 1024;
-/// Most bytes of a record as it arrives: its head, its content, and what TLS 1.2 lets ciphers add.
+/// Maximum size of a record on the wire: its header, its payload, and the cipher expansion that TLS 1.2 allows.
 const WIRE_BYTES_MAX: usize = 5 + RECORD_BYTES + 2048;
-/// What a record takes besides its content, with any of rustls's ciphers.
+/// Maximum overhead per record with any of rustls's ciphers.
 const RECORD_HEAD_BYTES: usize = 32;
 
-/// How many bytes so many become, at the most.
+/// Returns the maximum ciphertext size for `plain` bytes.
 pub(super) const fn ciphertext_bytes(plain: usize) -> usize {
     plain + plain.div_ceil(RECORD_BYTES) * RECORD_HEAD_BYTES
 }
 
-/// Lets `write` put something behind `out`, which probably takes `expected` bytes. It says how many it needs if those are too few, or
-/// that it cannot at all.
+/// Lets `write` append to `out`, first offering it `expected` bytes. On failure, `write` returns the size it needs, or `None` if it cannot
+/// write at all.
 fn append(
     out: &mut Vec<u8>,
     expected: usize,

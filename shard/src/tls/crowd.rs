@@ -1,16 +1,16 @@
-//! Who has connected and cannot be used yet: nobody is known by then, so all of them together get so much room and no more.
+//! Limits the accepted connections whose handshake is incomplete. Their peers are unauthenticated, so they share one fixed budget.
 
 use std::collections::BTreeSet;
 
 use crate::event::ConnectionId;
 use crate::time::Mono;
 
-/// So many at a time: each holds some kilobytes.
+/// Maximum number of such connections. Each holds a few kilobytes.
 pub(super) const COUNT_MAX: usize = 4096;
-/// Of what they have sent. A handshake with certificates takes some kilobytes, and one that never ends many more.
+/// Maximum total bytes received on them. A handshake with certificates takes a few kilobytes, and one that never ends takes far more.
 pub(super) const BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// Connections by the end of their time, so that the oldest comes first.
+/// Pending connections, ordered by deadline so that the oldest comes first.
 #[derive(Debug, Default)]
 pub(super) struct Crowd {
     silent: BTreeSet<(Mono, ConnectionId)>,
@@ -27,7 +27,7 @@ impl Crowd {
         self.silent.insert((until, id));
     }
 
-    /// One of them has sent something.
+    /// Records that a connection has received `bytes`.
     pub(super) fn hear(&mut self, until: Mono, id: ConnectionId, bytes: usize) {
         if self.silent.remove(&(until, id)) {
             self.speaking.insert((until, id));
@@ -35,7 +35,7 @@ impl Crowd {
         self.bytes += bytes;
     }
 
-    /// One has arrived, or gone, and had sent so many bytes.
+    /// Removes a connection that is established or closed, and had received `bytes`.
     pub(super) fn leave(&mut self, until: Mono, id: ConnectionId, bytes: usize) {
         if !self.silent.remove(&(until, id)) {
             self.speaking.remove(&(until, id));
@@ -43,7 +43,7 @@ impl Crowd {
         self.bytes -= bytes;
     }
 
-    /// Who has to go, if there is not enough room. Of too many it is one that has sent nothing, which may be the newcomer.
+    /// Returns a connection to close if a limit is exceeded. Over the count limit it is one that has sent nothing, possibly the newest.
     pub(super) fn surplus(&self) -> Option<ConnectionId> {
         let those = if self.bytes > BYTES_MAX {
             &self.speaking

@@ -1,4 +1,4 @@
-//! What the log says of handshakes that fail: one line a minute, however many clients try again and again.
+//! Logs failed handshakes, at most one warning a minute however often clients retry.
 
 use core::fmt;
 use core::time::Duration;
@@ -9,23 +9,23 @@ use crate::computation::Uncomputed;
 use crate::event::{DialError, Ends};
 use crate::time::Mono;
 
-/// Between two lines.
+/// Minimum interval between two warnings.
 const REPEAT_EVERY: Duration = Duration::from_secs(60);
 
-/// Why a connection cannot be used.
+/// The reason why a handshake failed.
 #[derive(Debug)]
 pub(super) enum Problem {
-    /// The other end has closed it.
+    /// The peer closed the connection.
     Gone,
-    /// It took too long.
+    /// The handshake timed out.
     Late,
-    /// The other end sends more than any handshake takes.
+    /// The peer sent more than any handshake needs.
     Endless,
-    /// Too many others are at it, or hold too much.
+    /// Too many other handshakes are in progress, or they hold too much memory.
     Crowded,
-    /// One of the two ends does not like the other.
+    /// One of the two ends rejected the other.
     Broken(Error),
-    /// There is too much else to do, or a bug.
+    /// The step could not be computed, because of overload or a bug.
     Uncomputed(Uncomputed),
 }
 
@@ -46,11 +46,15 @@ impl fmt::Display for Problem {
                 out.write_str("the other end has shown no certificate")
             }
             Self::Broken(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
-                out.write_str("the certificate of the other end is signed by nobody who is trusted here")
+                out.write_str("the certificate of the other end is not signed by a trusted authority")
             }
             Self::Broken(error) => error.fmt(out),
-            Self::Uncomputed(Uncomputed::Busy) => out.write_str("there is too much else to compute"),
-            Self::Uncomputed(Uncomputed::Panicked) => out.write_str("the broker has met a bug"),
+            Self::Uncomputed(Uncomputed::Busy) => {
+                out.write_str("the broker is too busy to compute the handshake")
+            }
+            Self::Uncomputed(Uncomputed::Panicked) => {
+                out.write_str("an internal error occurred in the broker")
+            }
         }
     }
 }
@@ -64,7 +68,7 @@ impl From<&Problem> for DialError {
     }
 }
 
-/// When it was told last, and what was not since.
+/// The time of the last warning, and the number of failures suppressed since.
 #[derive(Debug, Default)]
 pub(super) struct Failures {
     told: Option<Mono>,
@@ -72,11 +76,11 @@ pub(super) struct Failures {
 }
 
 impl Failures {
-    /// A client or node that speaks TLS could not connect.
+    /// Logs a failed handshake with a client or node that uses TLS.
     pub(super) fn tell(&mut self, now: Mono, ends: Option<Ends>, problem: &Problem) {
-        // Of other nodes no address is known here; they tell of it themselves.
+        // The address of another node is not known here; that node logs the failure itself.
         let other = ends.map_or_else(|| "another node".to_owned(), |ends| ends.remote.ip().to_string());
-        // Who leaves in the middle was stopped, or has found something better.
+        // A peer that disconnects in mid-handshake was usually stopped, or has connected elsewhere.
         let is_common = matches!(problem, Problem::Gone);
         if is_common || self.told.is_some_and(|told| now.since(told) < REPEAT_EVERY) {
             self.untold += u64::from(!is_common);

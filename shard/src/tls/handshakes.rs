@@ -1,4 +1,4 @@
-//! From a connection that the ring has made to one that the host can use, and what it is told if that fails.
+//! Drives handshakes from a new TCP connection to one that the host can use, and notifies the host of failures.
 
 use core::sync::atomic::Ordering;
 use core::time::Duration;
@@ -19,13 +19,13 @@ use crate::event::{ConnectionId, DialError, Encryption, Ends, Event, Listener};
 use crate::host::Host;
 use crate::time::Now;
 
-/// Who has connected has so long until its connection can be used.
+/// The handshake timeout for accepted connections.
 pub(super) const ARRIVES_WITHIN: Duration = Duration::from_secs(10);
-/// Most that a client sends until then: certificates are what takes room.
+/// Maximum bytes that a peer may send during the handshake. Certificates take most of it.
 const ARRIVING_BYTES_MAX: usize = 128 * 1024;
-/// The first byte of a record of a handshake. No frame and no request of the other protocols begins with it.
+/// The first byte of a TLS handshake record. No frame or request of the other protocols begins with it.
 const HANDSHAKE: u8 = 0x16;
-/// That of one that refuses it.
+/// The first byte of a TLS alert record, which rejects a handshake.
 const ALERT: u8 = 0x15;
 
 impl<H: Host> TlsHost<H> {
@@ -48,14 +48,14 @@ impl<H: Host> TlsHost<H> {
         self.make_room(now, party, effects);
     }
 
-    /// Closes those for whom there is no room.
+    /// Closes pending connections until the limits are met.
     fn make_room(&mut self, now: Now, party: Party, effects: &mut Effects<H::Mail>) {
         while let Some(id) = self.arrivals.crowd(party).surplus() {
             self.give_up(now, id, &Problem::Crowded, effects);
         }
     }
 
-    /// A connection stands that the host has asked for.
+    /// Handles that an outgoing TCP connection requested by the host is established.
     pub(super) fn handle_connected(
         &mut self,
         now: Now,
@@ -78,7 +78,7 @@ impl<H: Host> TlsHost<H> {
         self.poll_steps(effects);
     }
 
-    /// Bytes have arrived on a connection that cannot be used yet, or none: the other end sends no more.
+    /// Handles bytes received on a connection that is not usable yet. An empty slice means end of stream.
     pub(super) fn handle_arrived(
         &mut self,
         now: Now,
@@ -115,7 +115,7 @@ impl<H: Host> TlsHost<H> {
         }
     }
 
-    /// Has the next steps of handshakes computed.
+    /// Hands the next handshake steps to the threads.
     fn poll_steps(&mut self, effects: &mut Effects<H::Mail>) {
         while let Some(id) = self.arrivals.poll_next() {
             let Some(Entry::Arriving(arriving)) = self.table.get_mut(id) else { continue };
@@ -129,7 +129,7 @@ impl<H: Host> TlsHost<H> {
         }
     }
 
-    /// A step of a handshake was computed.
+    /// Handles the result of a handshake step.
     pub(super) fn handle_computed(
         &mut self,
         now: Now,
@@ -174,14 +174,14 @@ impl<H: Host> TlsHost<H> {
                 self.tell(now, event, effects);
             }
             Err(error) => {
-                // Its last words are among what is due, if nothing else is on its way.
+                // The pending bytes include the alert, which is sent unless another send is in flight.
                 effects.extend(arriving.poll_send(id));
                 self.give_up(now, id, &Problem::Broken(error), effects);
             }
         }
     }
 
-    /// A connection has arrived, or never will: puts `entry` in its place, and says how it had come.
+    /// Ends a connection's handshake phase, successful or not, by replacing its entry with `entry`. Returns how the connection originated.
     fn end_arriving(&mut self, id: ConnectionId, entry: Entry) -> Option<Way> {
         let Entry::Arriving(arriving) = core::mem::replace(self.table.get_mut(id)?, entry) else {
             unreachable!("{id:?} has arrived before")
@@ -193,7 +193,7 @@ impl<H: Host> TlsHost<H> {
         Some(arriving.way)
     }
 
-    /// Closes a connection that cannot be used.
+    /// Aborts a handshake and closes its connection.
     fn give_up(&mut self, now: Now, id: ConnectionId, problem: &Problem, effects: &mut Effects<H::Mail>) {
         let farewell = self.part(now, id, problem);
         if let Some(entry) = self.table.get_mut(id) {
@@ -202,11 +202,11 @@ impl<H: Host> TlsHost<H> {
         }
     }
 
-    /// A connection will not arrive: what the host is told once it is gone.
+    /// Records a failed handshake. Returns what the host is notified of once the connection is closed.
     fn part(&mut self, now: Now, id: ConnectionId, problem: &Problem) -> Farewell {
         let Some(Entry::Arriving(arriving)) = self.table.get_mut(id) else { return Farewell::Silent };
         let speaks_tls = matches!(arriving.first, Some(HANDSHAKE | ALERT));
-        // Only the answer of the other end tells that it knows no TLS.
+        // Only the peer's response shows that it does not support TLS.
         let may_be_plain = self.config.nodes.as_ref().is_some_and(|nodes| nodes.or_plainly)
             && !speaks_tls
             && !matches!(problem, Problem::Late | Problem::Uncomputed(_));
@@ -231,7 +231,7 @@ impl<H: Host> TlsHost<H> {
         }
     }
 
-    /// The time of a connection is over.
+    /// Closes a connection whose deadline has passed.
     pub(super) fn cut(&mut self, now: Now, id: ConnectionId, effects: &mut Effects<H::Mail>) {
         match self.table.get_mut(id) {
             Some(Entry::Arriving(_)) => self.give_up(now, id, &Problem::Late, effects),
@@ -245,7 +245,7 @@ impl<H: Host> TlsHost<H> {
         }
     }
 
-    /// A connection is gone that is not plain, or was not known to be.
+    /// Handles the close of a connection that is encrypted, or was not known to be plaintext.
     pub(super) fn handle_closed(
         &mut self,
         now: Now,
@@ -293,8 +293,8 @@ impl<H: Host> TlsHost<H> {
     }
 }
 
-/// The name or address by which whoever answers at `HOST:PORT` is greeted. Some addresses are none that TLS knows, as that of a link
-/// with its zone: nodes are told apart by what their certificates say, so any name will do.
+/// Returns the TLS server name for `HOST:PORT`. Some addresses, such as a link-local one with a zone, are not valid in TLS. Nodes are
+/// identified by their certificates, so any name will do then.
 fn name_of(address: &str) -> ServerName<'static> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']');

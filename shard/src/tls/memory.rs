@@ -1,14 +1,14 @@
-//! What encryption takes of a shard's memory, for whoever asks for figures.
+//! Metrics of the memory that TLS uses in a shard.
 
 use core::sync::atomic::{AtomicUsize, Ordering};
 
 use super::crowd;
 use crate::store::MemoryOwner;
 
-/// Who has connected may be a client or another node, and each kind has room of its own.
+/// Clients and other nodes each have their own budget for pending handshakes.
 const CROWDS: usize = 2;
 
-/// Figures of one shard, at most a second old.
+/// The TLS memory usage of one shard, at most a second old.
 #[derive(Debug, Default)]
 pub struct TlsMemory {
     arriving: AtomicUsize,
@@ -21,7 +21,7 @@ impl TlsMemory {
         self.open.store(open, Ordering::Relaxed);
     }
 
-    /// What connections hold that stand, beside what their host counts, and what those hold that are agreeing on keys.
+    /// Returns the memory held by established connections, beyond what their host counts, and by handshakes in progress.
     pub fn owners(&self) -> [MemoryOwner; 2] {
         let (open, arriving) = (self.open.load(Ordering::Relaxed), self.arriving.load(Ordering::Relaxed));
         [

@@ -1,13 +1,15 @@
-//! TLS between the ring and a shard's logic: a [`Host`] around another one, which sees connections as if all were plain.
+//! The TLS layer between the event loop and a shard's logic: a [`Host`] that wraps another one, to which all connections look like
+//! plaintext.
 //!
-//! What the inner host sends on an encrypted connection stays here until its ciphertext is out, and what arrives is decrypted before it
-//! hears of it. A connection reaches it when it can be used. On ports that take both, the first byte tells; one that turns out to be
-//! plain is forgotten here as soon as the host has that byte. Handshakes are computed beside the loop.
+//! Data that the inner host sends on an encrypted connection is held here until its ciphertext is sent, and received data is decrypted
+//! before the inner host sees it. The inner host learns of a connection only once it is usable. On ports that accept both TLS and
+//! plaintext, the first byte decides; a plaintext connection is forgotten here once the host has that byte. Handshakes are computed off the
+//! event loop.
 //!
-//! rustls draws random numbers itself and asks for the time of certificates; everything else here is a matter of events alone.
+//! rustls obtains random numbers and the time for certificate checks itself. Everything else here is driven by events alone.
 //!
-//! Reading order: `channel` (bytes to bytes), `session` (a connection that stands), `arriving`, `crowd` and `handshakes` (how it
-//! comes to that), `translating` (the effects of the inner host).
+//! Reading order: `channel` (encryption and decryption), `session` (an established connection), `arriving`, `crowd` and `handshakes`
+//! (establishing one), `translating` (the inner host's effects).
 
 mod arriving;
 mod channel;
@@ -43,25 +45,25 @@ use pace::Pace;
 use session::{End, Inbox, Session};
 use table::Table;
 
-/// What a closing connection may take for what was said on it, beside the time that the ring gives what it has already.
+/// Time that a closing connection gets to send its remaining data, on top of the event loop's linger time for what it already has.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// How old figures may be.
+/// Interval at which the memory metrics are updated.
 const COUNTED_EVERY: Duration = Duration::from_secs(1);
 
-/// How a shard encrypts.
+/// The TLS configuration of a shard.
 #[derive(Clone, Debug)]
 pub struct TlsConfig {
-    /// With clients.
+    /// The configuration for client connections.
     pub clients: Arc<ServerConfig>,
-    /// With other nodes; without it, it speaks plainly with them.
+    /// The configuration for connections between nodes. With `None`, they use plaintext.
     pub nodes: Option<NodesConfig>,
-    /// What all shards count in.
+    /// Counters shared by all shards.
     pub counters: Arc<TlsCounters>,
 }
 
 impl TlsConfig {
-    /// For those who connect to a port; none where all of them speak plainly.
+    /// Returns the server configuration for a listener, or `None` if it accepts only plaintext.
     fn of(&self, listener: Listener) -> Option<Arc<ServerConfig>> {
         match listener {
             Listener::Native | Listener::KafkaTls => Some(Arc::clone(&self.clients)),
@@ -71,18 +73,18 @@ impl TlsConfig {
     }
 }
 
-/// How a shard encrypts with other nodes.
+/// The TLS configuration for connections between nodes.
 #[derive(Clone, Debug)]
 pub struct NodesConfig {
-    /// Where they connect.
+    /// For incoming connections.
     pub server: Arc<ServerConfig>,
-    /// Where it does.
+    /// For outgoing connections.
     pub client: Arc<ClientConfig>,
-    /// Whether it speaks plainly to a node that does not know TLS.
+    /// Whether to fall back to plaintext for a node that does not support TLS.
     pub or_plainly: bool,
 }
 
-/// Handshakes of a node, since its start.
+/// Handshake counters of a node, since startup.
 #[derive(Debug, Default)]
 pub struct TlsCounters {
     completed: AtomicU64,
@@ -91,17 +93,17 @@ pub struct TlsCounters {
 }
 
 impl TlsCounters {
-    /// Those that led to a connection.
+    /// Returns the number of successful handshakes.
     pub fn completed(&self) -> u64 {
         self.completed.load(Ordering::Relaxed)
     }
 
-    /// Those that did not, because one end did not like the other, or took too long.
+    /// Returns the number of handshakes that either side rejected or that timed out.
     pub fn failed(&self) -> u64 {
         self.failed.load(Ordering::Relaxed)
     }
 
-    /// Connections that were closed because too many others were at it.
+    /// Returns the number of connections closed because too many handshakes were in progress.
     pub fn refused(&self) -> u64 {
         self.refused.load(Ordering::Relaxed)
     }
@@ -111,16 +113,16 @@ impl TlsCounters {
 pub struct TlsHost<H: Host> {
     inner: H,
     config: TlsConfig,
-    /// Encrypted connections, and those of which that is not known yet.
+    /// Encrypted connections, and those whose protocol is not known yet.
     table: Table<Entry>,
     arrivals: Arrivals,
-    /// Connections that the host has asked for and that do not stand yet.
+    /// Outgoing connections that the host has requested and that are not established yet.
     dials: BTreeMap<DialToken, Dial>,
-    /// Addresses of nodes that have spoken TLS: nobody who breaks a later handshake makes this one speak plainly to them.
+    /// Addresses of nodes that have used TLS. Breaking a later handshake cannot downgrade connections to them to plaintext.
     encrypting: BTreeSet<String>,
-    /// When connections are cut that do not get on.
+    /// Deadlines at which stalled connections are closed.
     due: BTreeSet<(Mono, ConnectionId)>,
-    /// Connections on which the host wants something that is here already.
+    /// Connections on which the host has requested data that is already buffered.
     ready: Vec<ConnectionId>,
     pace: Pace,
     failures: Failures,
@@ -128,29 +130,29 @@ pub struct TlsHost<H: Host> {
     counted: Option<Mono>,
 }
 
-/// What is known of a connection.
+/// The TLS state of a connection.
 #[derive(Debug)]
 enum Entry {
-    /// It cannot be used yet.
+    /// The connection is not usable yet.
     Arriving(Box<Arriving>),
-    /// It is plain, and the host has yet to take what was looked at to learn that.
+    /// The connection is plaintext, and the host has yet to receive the bytes that were read to detect that.
     Plain(Inbox),
-    /// It is encrypted.
+    /// The connection is established and encrypted.
     Open(Box<Session>),
-    /// The ring was asked to close it, and will say so; then the host is told.
+    /// The event loop is closing the connection. The host is notified once it is closed.
     Over(Farewell),
 }
 
-/// What a host is told when a connection is gone.
+/// What the host is notified of once a connection is closed.
 #[derive(Debug)]
 enum Farewell {
-    /// Nothing: it has never heard of it.
+    /// Nothing, because the host never knew of the connection.
     Silent,
-    /// That it is gone, with what was not sent.
+    /// That the connection is closed, with its unsent data.
     Closed(Vec<Bytes>),
-    /// That what it had asked for cannot be had.
+    /// That the requested outgoing connection failed.
     Failed(DialToken, DialError),
-    /// Nothing yet: the other end is dialled again, to speak plainly.
+    /// Nothing yet: the peer is dialled again in plaintext.
     Again(DialToken, Dial),
 }
 
@@ -161,7 +163,7 @@ impl<H: Host> fmt::Debug for TlsHost<H> {
 }
 
 impl<H: Host> TlsHost<H> {
-    /// `inner`, with encryption.
+    /// Wraps `inner` with TLS.
     pub fn new(inner: H, config: TlsConfig) -> Self {
         Self {
             inner,
@@ -179,7 +181,7 @@ impl<H: Host> TlsHost<H> {
         }
     }
 
-    /// The same, which says there how much memory it takes.
+    /// Makes this host report its memory usage to `memory`.
     #[must_use]
     pub fn telling(self, memory: Arc<TlsMemory>) -> Self {
         Self { memory, ..self }
@@ -197,12 +199,12 @@ impl<H: Host> TlsHost<H> {
         self.memory.set(self.arrivals.bytes(), open.sum());
     }
 
-    /// The host, for tests and figures.
+    /// Returns the inner host, for tests and metrics.
     pub const fn inner(&self) -> &H {
         &self.inner
     }
 
-    /// Tells the host, and takes up what it wants.
+    /// Passes an event to the inner host and translates its effects.
     fn tell(&mut self, now: Now, event: Event<'_, H::Mail>, effects: &mut Effects<H::Mail>) {
         let before = effects.len();
         self.inner.handle(now, event, effects);
@@ -221,10 +223,10 @@ impl<H: Host> TlsHost<H> {
             Some(Entry::Arriving(_)) => self.handle_arrived(now, id, arrived, effects),
             Some(Entry::Open(session)) if session.end == End::Open => match session.receive(arrived) {
                 Ok(()) if session.inbox.is_ready() => self.give(now, id, effects),
-                // A part of a record, or something that concerns nobody but the two ends.
+                // An incomplete record, or a message internal to TLS.
                 Ok(()) => effects.push(Effect::Receive { connection: id, into: None }),
                 Err(error) => {
-                    // In TLS 1.3 the other end looks at the certificate of who has dialled when that one is done already.
+                    // In TLS 1.3 the server checks the client's certificate only after the client has finished its handshake.
                     if session.has_dialled() && matches!(error, Error::AlertReceived(_)) {
                         self.config.counters.failed.fetch_add(1, Ordering::Relaxed);
                         self.failures.tell(now.mono, None, &Problem::Broken(error.clone()));
@@ -232,12 +234,12 @@ impl<H: Host> TlsHost<H> {
                     self.fail(id, &error, effects);
                 }
             },
-            // Its end was asked for.
+            // The connection is being closed.
             _ => {}
         }
     }
 
-    /// Gives the host what it wants of what has arrived.
+    /// Delivers buffered data to the host's pending receive.
     fn give(&mut self, now: Now, id: ConnectionId, effects: &mut Effects<H::Mail>) {
         let before = effects.len();
         let inner = &mut self.inner;
@@ -273,7 +275,7 @@ impl<H: Host> TlsHost<H> {
         }
     }
 
-    /// Sends what is next on an encrypted connection, and closes it when that was the last.
+    /// Sends the next chunk on an encrypted connection, and closes it after the last one if a close was requested.
     fn send_on(&mut self, id: ConnectionId, effects: &mut Effects<H::Mail>) {
         let Some(Entry::Open(session)) = self.table.get_mut(id) else { return };
         if !self.pace.admit(id, session.piece_bytes()) {
@@ -289,12 +291,12 @@ impl<H: Host> TlsHost<H> {
             && session.end == End::Said
         {
             self.due.remove(&(cut_at, id));
-            // The ring closes it behind what it sends.
+            // The event loop closes the connection after the pending send.
             effects.push(Effect::Close { connection: id });
         }
     }
 
-    /// A connection that the host uses has met what it should not.
+    /// Closes an established connection after a TLS error.
     fn fail(&mut self, id: ConnectionId, error: &Error, effects: &mut Effects<H::Mail>) {
         let Some(entry) = self.table.get_mut(id) else { return };
         let Entry::Open(session) = core::mem::replace(entry, Entry::Over(Farewell::Silent)) else {
@@ -378,7 +380,7 @@ impl<H: Host> Host for TlsHost<H> {
     }
 
     fn deadline(&self) -> Option<Mono> {
-        // What waits for nothing but the next turn is due now.
+        // Work that waits only for the next iteration is due now.
         let at_once = (self.pace.holds_back() || !self.ready.is_empty()).then_some(Mono(0));
         let due = self.due.first().map(|&(due, _)| due);
         [at_once, due, self.inner.deadline()].into_iter().flatten().min()

@@ -1,15 +1,15 @@
-//! How much is encrypted in a turn. A hundred large answers at once would otherwise hold everybody else up.
+//! Limits how much is encrypted per iteration. Otherwise a hundred large responses at once would delay all other clients.
 
 use std::collections::VecDeque;
 
 use crate::event::ConnectionId;
 
-/// Plaintext that large pieces may bring to be encrypted in a turn: a tenth of a millisecond's work or two.
+/// Plaintext bytes of large chunks that may be encrypted per iteration, which takes 0.1 to 0.2 ms.
 const TURN_BYTES: usize = 512 * 1024;
-/// Pieces up to this size never wait.
+/// Chunks up to this size never wait.
 const SMALL_BYTES: usize = 16 * 1024;
 
-/// Large pieces take turns.
+/// The iteration's encryption budget, and the connections waiting for it.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
     turn_bytes: usize,
@@ -17,7 +17,8 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    /// Whether `bytes` for a connection may be encrypted now. If not, [`begin_turn`](Self::begin_turn) names it.
+    /// Returns whether `bytes` may be encrypted for a connection now. If not, [`begin_turn`](Self::begin_turn) later returns the
+    /// connection.
     pub(super) fn admit(&mut self, connection: ConnectionId, bytes: usize) -> bool {
         if bytes <= SMALL_BYTES {
             return true;
@@ -30,13 +31,13 @@ impl Pace {
         true
     }
 
-    /// Those that waited for this turn, oldest first.
+    /// Resets the budget and returns the deferred connections, oldest first.
     pub(super) fn begin_turn(&mut self) -> VecDeque<ConnectionId> {
         self.turn_bytes = 0;
         core::mem::take(&mut self.held_back)
     }
 
-    /// Whether some wait for nothing but their turn.
+    /// Returns whether any connections are deferred.
     pub(super) fn holds_back(&self) -> bool {
         !self.held_back.is_empty()
     }

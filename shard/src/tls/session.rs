@@ -1,5 +1,5 @@
-//! An encrypted connection that stands, between the ring and a host: what has arrived and was not asked for yet, and what the host
-//! said and has not left yet.
+//! An established TLS connection between the event loop and a host. Buffers received data that the host has not requested yet, and the
+//! host's data that is not sent yet.
 
 use bytes::{Buf, Bytes, BytesMut};
 use rustls::Error;
@@ -8,37 +8,37 @@ use super::channel::{Channel, RECORD_BYTES, Standing, ciphertext_bytes};
 use crate::event::Received;
 use crate::time::Mono;
 
-/// Most plaintext that is encrypted at a time: the kernel takes as much of a send at once.
+/// Maximum plaintext encrypted at a time, which matches the chunk size of a send.
 const PIECE_BYTES: usize = 128 * 1024;
 
-/// One of them.
+/// An established TLS connection.
 #[derive(Debug)]
 pub(super) struct Session {
     channel: Box<Channel>,
     pub(super) inbox: Inbox,
-    /// What the host has asked to be sent, until all of it is out.
+    /// The host's current send, until all of it has been sent.
     saying: Option<Saying>,
-    /// Ciphertext that goes before anything else.
+    /// Ciphertext to send before anything else.
     due: Vec<u8>,
-    /// The ring has ciphertext: so many bytes.
+    /// Whether a send is in flight. `sending_bytes` is its size.
     is_sending: bool,
     sending_bytes: usize,
     pub(super) end: End,
 }
 
-/// How far the end of a session is, from this side.
+/// The progress of closing a session from this side.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
-    /// It goes on.
+    /// The session is open.
     Open,
-    /// The host has asked for it. What it said before has until then.
+    /// The host has requested a close. Its pending data has until this deadline.
     Asked(Mono),
-    /// The other end is being told, and the ring to close.
+    /// The peer is being notified and the event loop closes the connection.
     Said,
 }
 
 impl Session {
-    /// One whose handshake is over. `plain` has come with the end of that, and `due` is to be sent for it.
+    /// Creates a session after the handshake. `plain` is data that arrived with its end, and `due` is its remaining output.
     pub(super) fn new(
         channel: Box<Channel>,
         plain: BytesMut,
@@ -50,19 +50,19 @@ impl Session {
         Self { channel, inbox, saying: None, due, is_sending, sending_bytes: 0, end: End::Open }
     }
 
-    /// Whether the host has asked for it.
+    /// Returns whether the host initiated the connection.
     pub(super) const fn has_dialled(&self) -> bool {
         self.channel.has_dialled()
     }
 
-    /// Takes in what has arrived.
+    /// Decrypts received bytes.
     pub(super) fn receive(&mut self, arrived: &[u8]) -> Result<(), Error> {
         if arrived.is_empty() {
-            // Whether the other end has said so or not: where a request ends is told by the request, never by the end of a stream.
+            // A missing `close_notify` is harmless: requests are framed and never end with the stream.
             self.inbox.has_ended = true;
             return Ok(());
         }
-        // What was held back of a record is short, and no record says more than it is long.
+        // The buffered part of a record is short, and plaintext is never longer than its record.
         let bytes_max = arrived.len() + self.channel.held_bytes();
         let plain = self.inbox.place_for(bytes_max);
         let standing = self.channel.receive(arrived, plain, &mut self.due)?;
@@ -70,23 +70,23 @@ impl Session {
         Ok(())
     }
 
-    /// The host wants this sent.
+    /// Queues a send of the host.
     pub(super) fn say(&mut self, segments: Vec<Bytes>) {
         assert!(self.saying.is_none(), "one send at a time");
         self.saying = Some(Saying { segments, next: 0, next_bytes: 0 });
     }
 
-    /// Memory for its bytes that the host knows nothing of.
+    /// Returns the buffer memory that the host does not account for.
     pub(super) fn held_bytes(&self) -> usize {
         self.channel.held_bytes() + self.inbox.surplus.len() + self.due.len() + self.sending_bytes
     }
 
-    /// How much of what the host said would be encrypted next.
+    /// Returns how many of the host's bytes would be encrypted next.
     pub(super) fn piece_bytes(&self) -> usize {
         if self.is_sending { 0 } else { self.saying.as_ref().map_or(0, Saying::piece_bytes) }
     }
 
-    /// What is to be sent next, if anything. All that the host said comes before the end.
+    /// Returns the next ciphertext to send, if any. All of the host's data precedes `close_notify`.
     pub(super) fn poll_send(&mut self) -> Result<Option<Bytes>, Error> {
         if self.is_sending || self.end == End::Said {
             return Ok(None);
@@ -105,14 +105,14 @@ impl Session {
         Ok(self.is_sending.then(|| Bytes::from(out)))
     }
 
-    /// What was to be sent is out. Gives what the host said if that was the last of it.
+    /// Handles a completed send. Returns the host's segments if they have now been sent completely.
     pub(super) fn handle_sent(&mut self) -> Option<Vec<Bytes>> {
         self.is_sending = false;
         self.sending_bytes = 0;
         self.saying.take_if(|saying| saying.is_whole()).map(|saying| saying.segments)
     }
 
-    /// It is over: what the host said and may not have got out, and what the other end may be told of the reason.
+    /// Ends the session after an error. Returns the host's possibly unsent segments, and the alert for the peer, if any.
     pub(super) fn fail(mut self) -> (Vec<Bytes>, Option<Bytes>) {
         let mut words = Vec::new();
         if !self.is_sending {
@@ -121,19 +121,20 @@ impl Session {
         (self.into_unsent(), (!words.is_empty()).then(|| Bytes::from(words)))
     }
 
-    /// What the host said and may not have got out.
+    /// Returns the host's segments that may not have been sent.
     pub(super) fn into_unsent(self) -> Vec<Bytes> {
         self.saying.map(|saying| saying.segments).unwrap_or_default()
     }
 }
 
-/// Segments of a host's send, and how far they are encrypted. They stay until the ciphertext is out, because others own their memory.
+/// The segments of a host's send and the progress of their encryption. They are kept until the ciphertext is sent, because others own their
+/// memory.
 #[derive(Debug)]
 struct Saying {
     segments: Vec<Bytes>,
-    /// The first that is not encrypted whole.
+    /// Index of the first segment that is not completely encrypted.
     next: usize,
-    /// Bytes of it that are.
+    /// Bytes of that segment already encrypted.
     next_bytes: usize,
 }
 
@@ -153,7 +154,7 @@ impl Saying {
         bytes - self.next_bytes
     }
 
-    /// Encrypts the next piece. Segments that are shorter than a record share one: each costs the other end a step.
+    /// Encrypts the next chunk. Segments shorter than a record are coalesced, because each record costs the peer a step.
     fn encrypt(&mut self, channel: &mut Channel, out: &mut Vec<u8>) -> Result<(), Error> {
         let mut left = self.piece_bytes();
         let mut gathered = Vec::new();
@@ -186,7 +187,7 @@ impl Saying {
     }
 }
 
-/// What has arrived for a host, and how it wants it.
+/// Received plaintext for a host, and the host's pending receive.
 #[derive(Debug, Default)]
 pub(super) struct Inbox {
     surplus: BytesMut,
@@ -197,17 +198,17 @@ pub(super) struct Inbox {
 #[derive(Debug)]
 enum Wanted {
     Lent,
-    /// Behind what is in there, which has so many bytes.
+    /// Append to this buffer, which initially held this many bytes.
     Into(BytesMut, usize),
 }
 
 impl Inbox {
-    /// Holds what has arrived already.
+    /// Creates an inbox that holds bytes already received.
     pub(super) fn of(arrived: &[u8]) -> Self {
         Self { surplus: BytesMut::from(arrived), ..Self::default() }
     }
 
-    /// The host receives. Whether there is something for it.
+    /// Registers the host's receive. Returns whether it can complete now.
     pub(super) fn want(&mut self, into: Option<BytesMut>) -> bool {
         assert!(self.wanted.is_none(), "one receive at a time");
         self.wanted = Some(match into {
@@ -220,7 +221,7 @@ impl Inbox {
         self.is_ready()
     }
 
-    /// Whether the host wants something that is there.
+    /// Returns whether the host's pending receive can complete.
     pub(super) fn is_ready(&self) -> bool {
         match &self.wanted {
             None => false,
@@ -229,12 +230,12 @@ impl Inbox {
         }
     }
 
-    /// Whether nothing lies here.
+    /// Returns whether no bytes are buffered.
     pub(super) fn is_empty(&self) -> bool {
         self.surplus.is_empty()
     }
 
-    /// Where up to `bytes_max` more are to be put: straight where the host wants them if they have room there.
+    /// Returns the buffer for up to `bytes_max` more bytes: the host's own if they fit.
     fn place_for(&mut self, bytes_max: usize) -> &mut BytesMut {
         match &mut self.wanted {
             Some(Wanted::Into(buffer, _))
@@ -246,11 +247,11 @@ impl Inbox {
         }
     }
 
-    /// Gives the host what it wants, of what is there.
+    /// Completes the host's pending receive with the buffered bytes.
     pub(super) fn give<T>(&mut self, give: impl FnOnce(Received<'_>) -> T) -> Option<T> {
         match self.wanted.take()? {
             Wanted::Lent => {
-                // An idle connection holds no memory for receiving.
+                // An idle connection holds no receive buffer.
                 let lent = core::mem::take(&mut self.surplus);
                 Some(give(Received::Lent(&lent)))
             }

@@ -1,8 +1,8 @@
-//! Connections by slot, so that one look says whether a connection is among them.
+//! A table of connections indexed by slot, so that a membership test is a single lookup.
 
 use crate::event::ConnectionId;
 
-/// What is known of some connections.
+/// A map from connection ID to `T`.
 #[derive(Debug)]
 pub(super) struct Table<T> {
     slots: Vec<Option<(ConnectionId, T)>>,

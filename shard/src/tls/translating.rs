@@ -1,4 +1,4 @@
-//! Effects of the inner host on connections that are not plain.
+//! Translates the inner host's effects on connections that are not plaintext.
 
 use super::arriving::Dial;
 use super::session::End;
@@ -8,7 +8,7 @@ use crate::host::Host;
 use crate::time::Now;
 
 impl<H: Host> TlsHost<H> {
-    /// Takes up what the host wants since there were `before` effects. What is not about such connections stays where it is.
+    /// Translates the host's effects from index `before` on. Effects on other connections stay in place.
     pub(super) fn translate(&mut self, now: Now, before: usize, effects: &mut Effects<H::Mail>) {
         if self.table.is_empty() && self.config.nodes.is_none() {
             return;
@@ -27,7 +27,7 @@ impl<H: Host> TlsHost<H> {
                     self.ready.push(*connection);
                     true
                 }
-                // The host is about to hear that it is gone.
+                // The host is about to be notified that the connection is closed.
                 Some(Entry::Over(_)) => true,
                 Some(Entry::Arriving(_)) => unreachable!("the host does not know of {connection:?}"),
             },

@@ -1,4 +1,4 @@
-//! A single permission or ban, as `kafka-acls` makes them.
+//! A single allow or deny ACL, as `kafka-acls` creates it.
 
 use core::fmt;
 use core::net::IpAddr;
@@ -7,39 +7,39 @@ use ringmain_wire::native::permissions::AclEntry;
 
 use super::words::{CLUSTER, Kind, Operation, Resource};
 
-/// Stands for everybody, every address and every name.
+/// The wildcard that matches any user, address or name.
 pub const ANY: &str = "*";
-/// What the name of somebody who logs in has in front, in Kafka's words.
+/// Kafka's prefix for user principals.
 pub const USER: &str = "User:";
-/// Whoever has not logged in.
+/// The user name of unauthenticated clients.
 pub const ANONYMOUS: &str = "ANONYMOUS";
-/// Longest text in one, in bytes.
+/// Maximum length of a string in an ACL, in bytes.
 const TEXT_BYTES_MAX: usize = 1_024;
 
-/// Somebody may do something with something, or may not. Ordered by whom it concerns.
+/// Allows or denies a principal an operation on a resource. Ordered by principal.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Acl {
-    /// Whom it concerns: `User:` and a name, or `*` for everybody.
+    /// The principal: `User:` and a name, or `*` for all users.
     pub principal: String,
-    /// What kind of thing.
+    /// The resource type.
     pub kind: Kind,
-    /// Which one; `*` for all.
+    /// The resource name, or `*` for all.
     pub name: String,
-    /// All whose names begin so.
+    /// Whether the name is a prefix.
     pub is_prefix: bool,
-    /// What may be done.
+    /// The operation.
     pub operation: Operation,
-    /// Whether it may.
+    /// Whether the operation is allowed or denied.
     pub is_allowed: bool,
-    /// From which address; `*` for all.
+    /// The client address, or `*` for all.
     pub host: String,
 }
 
 impl Acl {
-    /// One that a client wants; why it cannot be.
+    /// Parses an ACL from a request, or returns why it is invalid.
     pub fn parse(entry: AclEntry) -> Result<Self, String> {
         let AclEntry { principal, kind, name, is_prefix, operation, is_allowed, host } = entry;
-        let kind = Kind::of_number(kind).ok_or_else(|| format!("there is nothing with the number {kind}"))?;
+        let kind = Kind::of_number(kind).ok_or_else(|| format!("unknown resource type {kind}"))?;
         let operation =
             Operation::of_number(operation).ok_or_else(|| format!("there is no operation {operation}"))?;
         let acl = Self { principal, kind, name, is_prefix, operation, is_allowed, host };
@@ -47,7 +47,7 @@ impl Acl {
         Ok(acl)
     }
 
-    /// The inverse.
+    /// Converts the ACL to its wire format.
     pub fn entry(&self) -> AclEntry {
         AclEntry {
             principal: self.principal.clone(),
@@ -60,7 +60,7 @@ impl Acl {
         }
     }
 
-    /// What is wrong with it.
+    /// Validates the ACL.
     pub fn check(&self) -> Result<(), String> {
         let texts = [("name", &self.name), ("principal", &self.principal), ("address", &self.host)];
         for (what, text) in texts {
@@ -69,15 +69,18 @@ impl Acl {
             }
         }
         let Some((kind, who)) = self.principal.split_once(':') else {
-            return Err(format!("{:?} is nobody: write User:NAME, or User:* for everybody", self.principal));
+            return Err(format!(
+                "{:?} is not a valid principal: write User:NAME, or User:* for everybody",
+                self.principal
+            ));
         };
         if kind.is_empty() || who.is_empty() {
-            return Err(format!("{:?} is nobody: write User:NAME", self.principal));
+            return Err(format!("{:?} is not a valid principal: write User:NAME", self.principal));
         }
-        // What is compared with addresses: names and networks would never match, and a ban would be none.
+        // The host is compared with IP addresses. A host name or network would never match, so a deny ACL would have no effect.
         if self.host != ANY && self.host.parse::<IpAddr>().is_err() {
             return Err(format!(
-                "{:?} is no IP address; names and networks are not taken, * stands for all",
+                "{:?} is not an IP address; host names and networks are not supported, * matches all",
                 self.host
             ));
         }
@@ -87,7 +90,7 @@ impl Acl {
         Ok(())
     }
 
-    /// The user whom it concerns, if it is one: there may be principals of other kinds, which nobody is yet.
+    /// Returns the user name if the principal is a user. Other principal types are accepted but match no client yet.
     pub(super) fn user(&self) -> Option<&str> {
         self.principal.strip_prefix(USER)
     }

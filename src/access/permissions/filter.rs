@@ -1,42 +1,42 @@
-//! Which permissions somebody means, as `kafka-acls` says it.
+//! Filters that select ACLs, as in `kafka-acls`.
 
 use super::{ANY, Acl, Kind, Operation};
 
-/// Which permissions somebody means. What is not said may be anything.
+/// Selects ACLs. A field that is not set matches anything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AclFilter {
-    /// Whom they concern: just this text.
+    /// The principal, matched exactly.
     pub principal: Option<String>,
-    /// What kind of thing.
+    /// The resource type.
     pub kind: Option<Kind>,
-    /// A name, in the way of [`Self::by`].
+    /// The resource name, matched according to [`Self::by`].
     pub name: Option<String>,
-    /// How that name is meant.
+    /// How the name is matched.
     pub by: NamedBy,
-    /// What may be done.
+    /// The operation.
     pub operation: Option<Operation>,
-    /// Whether it may.
+    /// Whether to select allow or deny ACLs.
     pub is_allowed: Option<bool>,
-    /// From which address: just this text.
+    /// The client address, matched exactly.
     pub host: Option<String>,
 }
 
-/// How the name in a filter is meant.
+/// How a filter matches resource names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum NamedBy {
-    /// Permissions that have just this name, whole or as a beginning.
+    /// Literal and prefixed ACLs with exactly this name.
     #[default]
     Either,
-    /// Only those for the thing of this name,
+    /// Only literal ACLs with this name.
     Whole,
-    /// or only those for all whose names begin so.
+    /// Only prefixed ACLs with this prefix.
     Beginning,
-    /// All that decide on the thing of this name.
+    /// All ACLs that apply to the resource with this name.
     Matching,
 }
 
 impl AclFilter {
-    /// Whether it means that one.
+    /// Returns whether the filter selects `acl`.
     pub fn matches(&self, acl: &Acl) -> bool {
         is_or_any(self.kind, acl.kind)
             && is_or_any(self.operation, acl.operation)
@@ -61,7 +61,7 @@ impl AclFilter {
         is_meant && self.name.as_ref().is_none_or(is_named)
     }
 
-    /// The only one that it can mean, if it says everything.
+    /// Returns the only ACL that the filter can match, if all its fields are set.
     pub fn exact(&self) -> Option<Acl> {
         let is_prefix = match self.by {
             NamedBy::Whole => false,

@@ -1,21 +1,21 @@
-//! What permissions do on a node.
+//! The ACL enforcement mode of a node.
 
 use crate::login::Demand;
 
-/// What permissions do on a node.
+/// How a node enforces ACLs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Force {
-    /// Nothing: everybody may do everything.
+    /// ACLs are ignored: every client may do everything.
     Open,
-    /// What they refuse is told in the log, and done.
+    /// Denials are logged, but the requests are executed.
     Trial,
-    /// They refuse.
+    /// Denied requests are rejected.
     Enforced,
 }
 
 impl Force {
-    /// By how the node's clients log in, and what somebody has said of trials, if anybody has. Where nobody can log in, nobody is refused
-    /// anything: that is also the way back for who has shut himself out.
+    /// Derives the mode from the node's authentication mode and the trial setting, if any. With authentication off nothing is denied, which
+    /// is also how an administrator recovers from a lockout.
     pub const fn of(demand: Demand, trial: Option<bool>) -> Self {
         match (demand, trial) {
             (Demand::Off, _) | (Demand::Optional, None) => Self::Open,

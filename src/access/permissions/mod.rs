@@ -1,5 +1,5 @@
-//! Permissions: who may do what. One function decides for every protocol, in Kafka's way: what nobody has permitted is refused, and a ban
-//! wins over each permission.
+//! Authorization with ACLs. One function decides for every protocol, with Kafka's rules: access is denied by default, and a deny ACL
+//! overrides any allow ACL.
 
 mod acl;
 mod filter;
@@ -19,38 +19,38 @@ pub use self::force::Force;
 pub use self::wish::Wish;
 pub use self::words::{CLUSTER, Kind, Operation, Resource};
 
-/// Permissions that there may be.
+/// Maximum number of ACLs.
 pub const ACLS_MAX: usize = 100_000;
 
-/// Who wants to do something.
+/// The client that requests an operation.
 #[derive(Clone, Copy, Debug)]
 pub struct Caller<'a> {
-    /// The user that it is; none who has not logged in.
+    /// The user name, or `None` if the client is unauthenticated.
     pub user: Option<&'a str>,
-    /// Where it comes from.
+    /// The client's address.
     pub address: Option<IpAddr>,
 }
 
 impl<'a> Caller<'a> {
-    /// The name that permissions have for it.
+    /// Returns the user name under which ACLs match this caller.
     fn name(&self) -> &'a str {
         self.user.unwrap_or(ANONYMOUS)
     }
 }
 
-/// What becomes of permissions, all of it at once.
+/// An atomic change to the ACLs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AlterAcls {
-    /// Come into being, unless they are there.
+    /// ACLs to add, unless they exist.
     pub add: Vec<Acl>,
-    /// Go, if they are there.
+    /// ACLs to remove, if they exist.
     pub remove: Vec<Acl>,
-    /// Whether refusals are only told from now on, and nothing is refused; none leaves that as it is.
+    /// Whether to use trial mode, in which denials are logged but not enforced. `None` leaves it unchanged.
     pub trial: Option<bool>,
 }
 
 impl AlterAcls {
-    /// What a request asks for; why it cannot be.
+    /// Parses a request, or returns why it is invalid.
     pub fn parse(request: AlterAclsRequest) -> Result<Self, String> {
         let AlterAclsRequest { add, remove, trial } = request;
         let parse =
@@ -58,37 +58,37 @@ impl AlterAcls {
         Ok(Self { add: parse(add)?, remove: parse(remove)?, trial })
     }
 
-    /// The inverse.
+    /// Converts the change back to a request.
     pub fn request(&self) -> AlterAclsRequest {
         let entries = |acls: &[Acl]| acls.iter().map(Acl::entry).collect();
         AlterAclsRequest { add: entries(&self.add), remove: entries(&self.remove), trial: self.trial }
     }
 }
 
-/// All permissions.
+/// All ACLs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Permissions {
-    /// By whom they concern.
+    /// ACLs by principal.
     acls: BTreeMap<String, BTreeSet<Acl>>,
-    /// By what they are for: each user with what that one may and may not do there.
+    /// ACLs by resource, then by user.
     things: BTreeMap<Kind, Things>,
-    /// Whether refusals are only told; none where nobody has said.
+    /// Whether denials are only logged. `None` if never set.
     trial: Option<bool>,
 }
 
-/// By user.
+/// ACLs by user name.
 type Rules = BTreeMap<String, Vec<Acl>>;
 
-/// Things of one kind that permissions name.
+/// The ACLs for the resources of one type.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Things {
     names: BTreeMap<String, Rules>,
-    /// Beginnings of names by their length: a name has few that somebody has named.
+    /// Prefixes grouped by length, so that a name needs only one lookup for each length in use.
     prefixes: BTreeMap<usize, BTreeMap<String, Rules>>,
 }
 
 impl Things {
-    /// The rules for whatever has this name; those for just this name only if `is_whole`.
+    /// Returns the rules that match `name`. Literal rules are included only if `is_whole`.
     fn rules<'a, 'n>(
         &'a self,
         name: &'n str,
@@ -129,7 +129,8 @@ impl Things {
 }
 
 impl Permissions {
-    /// Whether somebody may do something, and what decides on that; nothing does where nobody has permitted it.
+    /// Returns whether the caller may perform the operation, and the ACL that decided it. There is no such ACL if access is denied by
+    /// default.
     pub fn judge(
         &self,
         caller: Caller<'_>,
@@ -149,7 +150,7 @@ impl Permissions {
         (allowed.is_some(), allowed)
     }
 
-    /// Whether there may be something of that kind that somebody may do that with.
+    /// Returns whether the caller could be allowed the operation on some resource of this type.
     pub fn allow_anywhere(&self, caller: Caller<'_>, operation: Operation, kind: Kind) -> bool {
         let Some(things) = self.things.get(&kind) else { return false };
         let names = if caller.name() == ANY { [Some(ANY), None] } else { [Some(caller.name()), Some(ANY)] };
@@ -161,7 +162,7 @@ impl Permissions {
                 && is_from(acl, caller)
         });
         permitted.any(|acl| {
-            // A ban of a single name takes nothing else away that begins so.
+            // A literal deny ACL does not affect other names with the same prefix.
             let is_whole = !acl.is_prefix && acl.name != ANY;
             let mut rules = things.rules(&acl.name, is_whole).flat_map(|rules| of(rules, caller));
             !rules.any(|ban| !ban.is_allowed && is_banned(ban.operation, operation))
@@ -173,12 +174,12 @@ impl Permissions {
         self.acls.get(&format!("{USER}{name}")).into_iter().flatten()
     }
 
-    /// All of them, by whom they concern.
+    /// Iterates over all ACLs in principal order.
     pub fn iter(&self) -> impl Iterator<Item = &Acl> {
         self.acls.values().flatten()
     }
 
-    /// Those behind one of them.
+    /// Iterates over the ACLs after `last`.
     pub fn after<'a>(&'a self, last: Option<&'a Acl>) -> impl Iterator<Item = &'a Acl> {
         let from = last.map_or(Bound::Unbounded, |last| Bound::Included(last.principal.as_str()));
         let behind = last.map_or(Bound::Unbounded, Bound::Excluded);
@@ -186,22 +187,22 @@ impl Permissions {
         acls.flat_map(move |(_, acls)| acls.range::<Acl, _>((behind, Bound::Unbounded)))
     }
 
-    /// How many there are.
+    /// Returns the number of ACLs.
     pub fn count(&self) -> usize {
         self.acls.values().map(BTreeSet::len).sum()
     }
 
-    /// Whether there is one just like that.
+    /// Returns whether exactly this ACL exists.
     pub fn has(&self, acl: &Acl) -> bool {
         self.acls.get(&acl.principal).is_some_and(|acls| acls.contains(acl))
     }
 
-    /// Whether refusals are only told; none where nobody has said.
+    /// Returns whether denials are only logged, or `None` if that was never set.
     pub fn trial(&self) -> Option<bool> {
         self.trial
     }
 
-    /// They are like that from now on.
+    /// Applies a change.
     pub fn alter(&mut self, change: &AlterAcls) {
         for acl in &change.remove {
             let Some(acls) = self.acls.get_mut(&acl.principal) else { continue };
@@ -228,7 +229,7 @@ impl Permissions {
     }
 }
 
-/// Of rules those that concern somebody.
+/// Returns the ACLs in `rules` that apply to the caller.
 fn of<'a, 'c>(rules: &'a Rules, caller: Caller<'c>) -> impl Iterator<Item = &'a Acl> + use<'a, 'c> {
     let name = caller.name();
     let own = if name == ANY { None } else { rules.get(name) };
@@ -239,12 +240,12 @@ fn is_from(acl: &Acl, caller: Caller<'_>) -> bool {
     acl.host == ANY || acl.host.parse().is_ok_and(|host: IpAddr| Some(host.to_canonical()) == caller.address)
 }
 
-/// Whether a ban of one operation is one of another.
+/// Returns whether denying `banned` also denies `wanted`.
 fn is_banned(banned: Operation, wanted: Operation) -> bool {
     banned == wanted || banned == Operation::All
 }
 
-/// Whether permission for one operation is one for another: whoever may change something may see it.
+/// Returns whether allowing `permitted` also allows `wanted`. The right to change a resource implies the right to describe it.
 fn is_permitted(permitted: Operation, wanted: Operation) -> bool {
     use Operation::{Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
     is_banned(permitted, wanted)

@@ -1,21 +1,21 @@
-//! What somebody wants to do, in words.
+//! Describes a requested action for log lines and error messages.
 
 use core::fmt;
 
 use super::{ANY, Kind, Operation, Resource};
 use crate::internal_topics::GrantedBy;
 
-/// Longest name that is repeated, in letters: topics have shorter ones.
+/// Maximum length of a name in a message, in characters. Topic names are shorter.
 const LETTERS_MAX: usize = 256;
 
-/// What somebody wants to do, for people who may have to permit it.
+/// An action that a client requested, described for the administrator who may have to allow it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Wish {
-    /// None who has not logged in.
+    /// `None` for an unauthenticated client.
     pub user: Option<String>,
     pub operation: Operation,
     pub kind: Kind,
-    /// `*` where any would do.
+    /// `*` if any resource of the type would do.
     pub name: String,
 }
 
@@ -24,8 +24,8 @@ impl Wish {
         Self { user: user.map(told), operation, kind: resource.kind, name: told(resource.name) }
     }
 
-    /// The command that permits it. None for who has not logged in: what he may do, everybody may, so he is to log in.
-    /// None, too, for what no ACL can permit.
+    /// Returns the command that allows the action. Returns `None` for an unauthenticated client, which should log in because its rights
+    /// extend to everyone, and for an action that no ACL can allow.
     pub fn command(&self) -> Option<String> {
         let Self { user, operation, kind, name } = self;
         if GrantedBy::of(*operation, Resource { kind: *kind, name }) == GrantedBy::Nothing {
@@ -34,7 +34,7 @@ impl Wish {
         let user = quoted(user.as_deref()?);
         let of = match kind {
             Kind::Cluster => "--cluster".to_owned(),
-            // Where any would do, people know which one they mean.
+            // If any resource would do, the administrator knows which one to name.
             kind if name == ANY => format!("--{kind} NAME"),
             kind => format!("--{kind} {}", quoted(name)),
         };
@@ -47,7 +47,7 @@ impl fmt::Display for Wish {
         let Self { user, operation, kind, name } = self;
         match user {
             Some(user) => write!(out, "user {user:?} may not {operation}")?,
-            None => write!(out, "who has not logged in may not {operation}")?,
+            None => write!(out, "an unauthenticated client may not {operation}")?,
         }
         match kind {
             Kind::Cluster => out.write_str(" the cluster"),
@@ -57,7 +57,7 @@ impl fmt::Display for Wish {
     }
 }
 
-/// A name as a line of a log and a shell take it: whoever asks for something chooses how it is called.
+/// Makes a name safe for a log line and a shell. Names are chosen by the client, so they are untrusted.
 fn told(name: &str) -> String {
     let is_harmless = |letter: char| !letter.is_control() && !matches!(letter, '\u{2028}' | '\u{2029}');
     let mut letters = name.chars();
@@ -66,7 +66,7 @@ fn told(name: &str) -> String {
     if letters.next().is_some() { told + "…" } else { told }
 }
 
-/// As a shell takes it.
+/// Quotes `text` for a shell.
 fn quoted(text: &str) -> String {
     let is_plain = |letter: char| letter.is_alphanumeric() || "._-/:@=,+".contains(letter);
     if !text.is_empty() && text.chars().all(is_plain) {
@@ -98,6 +98,6 @@ mod tests {
         );
         let wish = Wish::new(None, Operation::Alter, Resource::CLUSTER);
         assert_eq!(wish.command(), None, "everybody could change everything");
-        assert_eq!(wish.to_string(), "who has not logged in may not alter the cluster");
+        assert_eq!(wish.to_string(), "an unauthenticated client may not alter the cluster");
     }
 }

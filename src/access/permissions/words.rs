@@ -1,8 +1,8 @@
-//! What permissions speak of: things, and what may be done with them. Numbers and names are Kafka's.
+//! The resources and operations that ACLs refer to. Codes and names are Kafka's.
 
 use core::fmt;
 
-/// Words with a number and a name each.
+/// Defines an enum whose variants each have a code and a name.
 macro_rules! words {
     ($(#[$about:meta])* $type:ident: $($(#[$of:meta])* $word:ident = $number:literal $name:literal,)*) => {
         $(#[$about])*
@@ -12,27 +12,27 @@ macro_rules! words {
         }
 
         impl $type {
-            /// All of them, by number.
+            /// All variants, in code order.
             pub const ALL: &'static [Self] = &[$(Self::$word),*];
 
-            /// Kafka's number.
+            /// Returns Kafka's code.
             pub const fn number(self) -> u8 {
                 self as u8
             }
 
-            /// The inverse; none for another number.
+            /// Returns the variant for a code, or `None` if the code is unknown.
             pub fn of_number(number: u8) -> Option<Self> {
                 Self::ALL.iter().copied().find(|word| word.number() == number)
             }
 
-            /// As the command line and the log have it.
+            /// Returns the name used on the command line and in the log.
             pub const fn name(self) -> &'static str {
                 match self {
                     $(Self::$word => $name,)*
                 }
             }
 
-            /// The inverse, also of Kafka's own way to write it (`DescribeConfigs`, `DESCRIBE_CONFIGS`).
+            /// Parses a name. Also accepts Kafka's spellings (`DescribeConfigs`, `DESCRIBE_CONFIGS`).
             pub fn of_name(name: &str) -> Option<Self> {
                 let letters = |name: &str| -> String {
                     name.chars().filter(char::is_ascii_alphanumeric).map(|letter| letter.to_ascii_lowercase()).collect()
@@ -50,7 +50,7 @@ macro_rules! words {
 }
 
 words! {
-    /// A kind of thing that somebody may do something with.
+    /// A resource type.
     Kind:
     /// A topic, by name.
     Topic = 2 "topic",
@@ -58,44 +58,44 @@ words! {
     Group = 3 "group",
     /// The whole cluster, under the name [`CLUSTER`].
     Cluster = 4 "cluster",
-    /// What a producer with transactions calls itself.
+    /// The id of a transactional producer.
     TransactionalId = 5 "transactional-id",
-    /// Kafka's tools know these. There are none here.
+    /// Accepted for Kafka's tools. Delegation tokens are not supported.
     DelegationToken = 6 "delegation-token",
-    /// A user, for delegation tokens alone.
+    /// A user. Applies only to delegation tokens.
     User = 7 "user",
 }
 
 words! {
-    /// Something that may be done.
+    /// An operation on a resource.
     Operation:
-    /// Everything.
+    /// All operations.
     All = 2 "all",
-    /// Of a topic its records, of a group its offsets and its membership.
+    /// Read a topic's records, or use a group's offsets and membership.
     Read = 3 "read",
-    /// Records.
+    /// Write records.
     Write = 4 "write",
-    /// Topics.
+    /// Create topics.
     Create = 5 "create",
-    /// Topics, records, groups and offsets.
+    /// Delete topics, records, groups and offsets.
     Delete = 6 "delete",
-    /// Partitions of topics; of the cluster users and permissions.
+    /// Alter a topic's partitions, or the cluster's users and ACLs.
     Alter = 7 "alter",
-    /// To see that it is there, and how it stands.
+    /// See that a resource exists, and its state.
     Describe = 8 "describe",
-    /// What only brokers do.
+    /// Broker-only operations.
     ClusterAction = 9 "cluster-action",
-    /// To see settings.
+    /// Read settings.
     DescribeConfigs = 10 "describe-configs",
-    /// To change them.
+    /// Change settings.
     AlterConfigs = 11 "alter-configs",
-    /// To produce each record once: whoever may write anywhere may do so.
+    /// Produce idempotently. Implied by the right to write to any topic.
     IdempotentWrite = 12 "idempotent-write",
-    /// Kafka's tools know these.
+    /// Accepted for Kafka's tools.
     CreateTokens = 13 "create-tokens",
-    /// Kafka's tools know these.
+    /// Accepted for Kafka's tools.
     DescribeTokens = 14 "describe-tokens",
-    /// To let somebody else decide on a transaction.
+    /// Let an external coordinator decide a transaction.
     TwoPhaseCommit = 15 "two-phase-commit",
 }
 
@@ -107,7 +107,7 @@ impl Operation {
 }
 
 impl Kind {
-    /// Whether there is something of this kind that one could do that with.
+    /// Returns whether the operation applies to this resource type.
     pub fn has(self, operation: Operation) -> bool {
         use Operation::{
             All, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs,
@@ -126,15 +126,15 @@ impl Kind {
     }
 }
 
-/// The one name of the cluster.
+/// The fixed resource name of the cluster.
 pub const CLUSTER: &str = "kafka-cluster";
 
-/// A single thing.
+/// A single resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Resource<'a> {
-    /// Its kind.
+    /// The resource type.
     pub kind: Kind,
-    /// Its name.
+    /// The resource name.
     pub name: &'a str,
 }
 

@@ -1,4 +1,4 @@
-//! Whom quotas concern.
+//! The entities that quotas apply to.
 
 use core::fmt;
 use core::net::IpAddr;
@@ -7,25 +7,25 @@ use ringmain_wire::native::quotas::QuotaSubject;
 
 use super::Rate;
 
-/// Longest name in one, in bytes.
+/// Maximum length of a name in an entity, in bytes.
 pub(super) const NAME_BYTES_MAX: usize = 1_024;
 
-/// What somebody is known by.
+/// An attribute that identifies a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Subject {
-    /// The user that it has logged in as.
+    /// The authenticated user.
     User,
-    /// What it calls itself.
+    /// The client id.
     Client,
-    /// Where it comes from.
+    /// The client's address.
     Address,
 }
 
 impl Subject {
-    /// All of them.
+    /// All subjects.
     pub const ALL: [Self; 3] = [Self::User, Self::Client, Self::Address];
 
-    /// Kafka's word for it.
+    /// Returns Kafka's name for this entity type.
     pub const fn word(self) -> &'static str {
         match self {
             Self::User => "user",
@@ -34,28 +34,28 @@ impl Subject {
         }
     }
 
-    /// The inverse.
+    /// Parses Kafka's name for an entity type.
     pub fn of_word(word: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|subject| subject.word() == word)
     }
 }
 
-/// Which one.
+/// The name in one part of an entity.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Name {
-    /// This one.
+    /// A specific name.
     Is(String),
-    /// Each one that has no quota of its own.
+    /// The default, for every name without a quota of its own.
     Default,
 }
 
 impl Name {
-    /// As protocols have it.
+    /// Converts from the wire format, where `None` means the default.
     pub fn of(text: Option<&str>) -> Self {
         text.map_or(Self::Default, |text| Self::Is(text.to_owned()))
     }
 
-    /// The inverse.
+    /// Converts to the wire format.
     pub fn text(&self) -> Option<&str> {
         match self {
             Self::Is(text) => Some(text),
@@ -70,7 +70,7 @@ pub struct Entity {
     pub(super) address: Option<Name>,
     pub(super) user: Option<Name>,
     pub(super) client: Option<Name>,
-    /// Only in the entity of an [`AlterQuota`](super::AlterQuota): what becomes of `request_percentage`. It is kept here because that
+    /// The change to `request_percentage`, set only in the entity of an [`AlterQuota`](super::AlterQuota). It is stored here because that
     /// struct and [`Key`](super::Key) are exhaustive in the public API.
     pub(super) request_percentage: Option<Percentage>,
 }
@@ -80,10 +80,10 @@ pub struct Entity {
 pub(super) struct Percentage(pub(super) Option<Rate>);
 
 impl Entity {
-    /// The one that has these kinds and names.
+    /// Builds an entity from its types and names.
     ///
     /// # Errors
-    /// Why there is none, in Kafka's words where it has some.
+    /// Returns why the entity is invalid, with Kafka's message where there is one.
     pub fn parse<'a>(parts: impl IntoIterator<Item = (&'a str, Option<&'a str>)>) -> Result<Self, String> {
         let mut entity = Self::default();
         for (kind, name) in parts {
@@ -108,7 +108,7 @@ impl Entity {
         }
     }
 
-    /// Which one of that kind it names.
+    /// Returns the entity's name for `subject`, if it has one.
     pub const fn name(&self, subject: Subject) -> Option<&Name> {
         match subject {
             Subject::User => self.user.as_ref(),
@@ -117,12 +117,12 @@ impl Entity {
         }
     }
 
-    /// All that it names.
+    /// Iterates over the entity's subjects and names.
     pub fn parts(&self) -> impl Iterator<Item = (Subject, &Name)> {
         Subject::ALL.into_iter().filter_map(|subject| Some((subject, self.name(subject)?)))
     }
 
-    /// The same for the native protocol.
+    /// Returns the entity's parts in the format of the native protocol.
     pub fn subjects(&self) -> Vec<QuotaSubject> {
         let subject = |(subject, name): (Subject, &Name)| QuotaSubject {
             kind: subject.word().to_owned(),
@@ -132,7 +132,7 @@ impl Entity {
     }
 }
 
-/// A name that somebody can have. An address is kept as connections have it, however it was written.
+/// Validates a name. An address is normalized to the form that connections report.
 fn checked(subject: Subject, name: Option<&str>) -> Result<Name, String> {
     let (kind, Some(name)) = (subject.word(), name) else { return Ok(Name::Default) };
     if name.is_empty() {
@@ -146,7 +146,7 @@ fn checked(subject: Subject, name: Option<&str>) -> Result<Name, String> {
     }
     match name.parse::<IpAddr>() {
         Ok(address) => Ok(Name::Is(address.to_canonical().to_string())),
-        Err(_) => Err(format!("{name:?} is no IP address; names and networks are not taken")),
+        Err(_) => Err(format!("{name:?} is not an IP address; host names and networks are not supported")),
     }
 }
 

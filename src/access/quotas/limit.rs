@@ -1,13 +1,13 @@
-//! What a quota limits, and to how much.
+//! Quota keys and rates.
 
 use core::fmt;
 
-/// What is limited.
+/// The quantity that a quota limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Key {
     /// Bytes of produce requests.
     Produce,
-    /// Bytes of answers to fetches.
+    /// Bytes of fetch responses.
     Consume,
     /// Partitions that are created or deleted.
     Mutations,
@@ -15,14 +15,14 @@ pub enum Key {
     Connections,
 }
 
-/// Kafka's quota on the time of its threads. It is stored and shown, and limits nobody: a shard does the work of all its clients together.
+/// Kafka's quota on thread time. It is stored and shown but not enforced, because a shard does the work of all its clients together.
 pub const REQUEST_PERCENTAGE: &str = "request_percentage";
 
 impl Key {
-    /// All of them.
+    /// All keys.
     pub const ALL: [Self; 4] = [Self::Produce, Self::Consume, Self::Mutations, Self::Connections];
 
-    /// Kafka's name of it.
+    /// Returns Kafka's name for the key.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Produce => "producer_byte_rate",
@@ -32,26 +32,26 @@ impl Key {
         }
     }
 
-    /// The inverse.
+    /// Parses Kafka's name for a key.
     pub fn of_word(word: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|key| key.word() == word)
     }
 
-    /// Whether addresses have it, and not users and clients.
+    /// Returns whether the key applies to addresses rather than to users and clients.
     pub const fn is_of_addresses(self) -> bool {
         matches!(self, Self::Connections)
     }
 }
 
-/// So much a second: a finite number above 0.
+/// A rate per second: a finite number above 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Rate(u64);
 
 impl Rate {
-    /// One that a key can have.
+    /// Creates a rate that is valid for `key`.
     ///
     /// # Errors
-    /// Why it cannot, in Kafka's words.
+    /// Returns Kafka's message if the value is invalid.
     pub fn new(key: Key, value: f64) -> Result<Self, String> {
         let (most, kind) = match key {
             Key::Produce | Key::Consume => (2_f64.powi(63), "a LONG"),
@@ -80,7 +80,7 @@ impl Rate {
         }
     }
 
-    /// As a number.
+    /// Returns the rate as a number.
     pub const fn get(self) -> f64 {
         f64::from_bits(self.0)
     }

@@ -1,5 +1,5 @@
-//! What has been used of quotas. Each shard has its own meters, and tells the others what it has added: so all of them show what the whole
-//! node has served, but for the last moments.
+//! Tracks quota usage. Each shard has its own meters and reports its usage to the other shards, so every meter shows the usage of the whole
+//! node after a short delay.
 
 use core::hash::{Hash, Hasher};
 use core::time::Duration;
@@ -10,26 +10,27 @@ use ringmain_shard::time::Mono;
 
 use super::{Entity, Key, Rate};
 
-/// Meters of single users, clients and addresses. Beyond that, all newcomers with the same quota share one.
+/// Maximum number of meters for individual users, clients and addresses. Beyond it, all new clients with the same quota share one meter.
 const METERS_MAX: usize = 16_384;
-/// Longest that anybody has to wait. Nobody notices that a client has gone while its connection is not read.
+/// Maximum throttle time. A client's disconnect goes unnoticed while its connection is not read.
 const WAIT_MAX: Duration = Duration::from_secs(600);
-/// How often other shards are told, at most.
+/// Minimum interval between usage reports to other shards.
 const TOLD_EVERY: Duration = Duration::from_millis(20);
-/// How often meters are dropped that have run back, at most.
+/// Minimum interval between sweeps that drop drained meters.
 const SWEPT_EVERY: Duration = Duration::from_secs(1);
 
-/// A quota, and the meter of those who share it.
+/// A quota, and the meter of the clients that share it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Account {
-    /// Made of the names, which may be long, and of the quota: who gets another one begins anew.
+    /// Hash of the names, which may be long, and of the quota. A client whose quota changes starts with a new meter.
     meter: u64,
     key: Key,
     rate: Rate,
 }
 
 impl Account {
-    /// Those share a quota who have the same of the names that its entity speaks of. `seed` is the same on all shards, and no client knows it.
+    /// Clients share a quota if they have the same names for the subjects of its entity. `seed` is identical on all shards and unknown to
+    /// clients.
     pub fn new(seed: u64, key: Key, (entity, rate): (&Entity, Rate), names: [&str; 3]) -> Self {
         let [user, client, address] = names;
         let shared = [(&entity.user, user), (&entity.client, client), (&entity.address, address)];
@@ -37,22 +38,22 @@ impl Account {
         Self { meter: digest((seed, key, rate, shared)), key, rate }
     }
 
-    /// So much a second.
+    /// Returns the rate per second.
     pub const fn rate(&self) -> f64 {
         self.rate.get()
     }
 
-    /// The time for which the quota gives so much.
+    /// Returns how long the quota takes to grant `amount`.
     pub fn cost(&self, amount: usize) -> Duration {
         let amount = f64::from(u32::try_from(amount).unwrap_or(u32::MAX));
         Duration::try_from_secs_f64(amount / self.rate.get()).unwrap_or(Duration::MAX)
     }
 
-    /// Who has used nothing for a while may take at once what the quota gives for so long.
+    /// Returns the burst allowance: an idle client may immediately use this much time's worth of quota.
     pub const fn burst(&self) -> Duration {
         match self.key {
             Key::Produce | Key::Consume | Key::Connections => Duration::from_secs(1),
-            // As with Kafka: topics are made many at a time, and seldom.
+            // As in Kafka: topics are created rarely, but many at a time.
             Key::Mutations => Duration::from_secs(11),
         }
     }
@@ -64,7 +65,7 @@ fn digest(of: impl Hash) -> u64 {
     hasher.finish()
 }
 
-/// What one shard has served of a quota since it has told last.
+/// A shard's usage of a quota since its last report.
 #[derive(Clone, Copy, Debug)]
 pub struct Used {
     account: Account,
@@ -74,7 +75,7 @@ pub struct Used {
 /// The meters of one shard. View: node.
 #[derive(Debug, Default)]
 pub struct Meters {
-    /// When each is back at nothing.
+    /// The time at which each meter drains to zero.
     paid_at: BTreeMap<u64, Mono>,
     untold: BTreeMap<u64, Used>,
     tell_at: Mono,
@@ -82,25 +83,25 @@ pub struct Meters {
 }
 
 impl Meters {
-    /// The most that their entries take, in bytes, without the meters that are shared beyond that.
+    /// Maximum size of the entries in bytes, excluding the shared overflow meters.
     pub const BYTES_MAX: usize = METERS_MAX * (size_of::<(u64, Mono)>() + size_of::<(u64, Used)>());
 
-    /// What their entries take.
+    /// Returns the size of the entries in bytes.
     pub fn bytes(&self) -> usize {
         self.paid_at.len() * size_of::<(u64, Mono)>() + self.untold.len() * size_of::<(u64, Used)>()
     }
 
-    /// How long the quota takes to give all that was used of it.
+    /// Returns how long the quota takes to pay off the usage so far.
     pub fn owed(&self, now: Mono, account: Account) -> Duration {
         self.paid_at.get(&self.meter_of(account)).map_or(Duration::ZERO, |paid_at| paid_at.since(now))
     }
 
-    /// How long those have to wait who share it.
+    /// Returns the throttle time for the clients that share the account.
     pub fn wait(&self, now: Mono, account: Account) -> Duration {
         self.owed(now, account).saturating_sub(account.burst())
     }
 
-    /// So much was served here. Gives the wait that there is now.
+    /// Records usage on this shard and returns the resulting throttle time.
     pub fn charge(&mut self, now: Mono, account: Account, amount: usize) -> Duration {
         let cost = account.cost(amount);
         let account = Account { meter: self.add(now, Used { account, cost }), ..account };
@@ -109,12 +110,12 @@ impl Meters {
         self.wait(now, account)
     }
 
-    /// Another shard has served this.
+    /// Handles a usage report from another shard.
     pub fn handle_used(&mut self, now: Mono, used: Used) {
         self.add(now, used);
     }
 
-    /// What the other shards are to be told now.
+    /// Returns the usage to report to the other shards now.
     pub fn poll_untold(&mut self, now: Mono) -> impl Iterator<Item = Used> + use<> {
         let mut untold = BTreeMap::new();
         if self.deadline().is_some_and(|deadline| deadline <= now) {
@@ -124,12 +125,12 @@ impl Meters {
         untold.into_values()
     }
 
-    /// When there is something to be told.
+    /// Returns when the next report is due.
     pub fn deadline(&self) -> Option<Mono> {
         (!self.untold.is_empty()).then_some(self.tell_at)
     }
 
-    /// Gives the meter that has counted it.
+    /// Adds usage and returns the meter that counted it.
     fn add(&mut self, now: Mono, Used { account, cost }: Used) -> u64 {
         if self.sweep_at <= now {
             self.sweep_at = now + SWEPT_EVERY;

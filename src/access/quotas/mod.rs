@@ -1,4 +1,4 @@
-//! Quotas: how much users, clients and addresses may take of each node. Which one holds for somebody is decided in Kafka's way.
+//! Per-node quotas for users, clients and addresses. The quota that applies to a client is chosen by Kafka's precedence rules.
 
 pub mod meters;
 pub mod standing;
@@ -19,26 +19,26 @@ pub use self::entity::{Entity, Name, Subject};
 pub use self::limit::REQUEST_PERCENTAGE;
 pub use self::limit::{Key, Rate};
 
-/// Entities that may have quotas.
+/// Maximum number of entities with quotas.
 pub const ENTITIES_MAX: usize = 100_000;
 
 /// The quotas of one entity.
 pub type Limits = BTreeMap<Key, Rate>;
 
-/// What becomes of the quotas of an entity, all of it at once.
+/// An atomic change to the quotas of an entity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlterQuota {
-    /// Whom they concern.
+    /// The entity whose quotas change.
     pub entity: Entity,
-    /// One without a rate goes; those that are not named stay.
+    /// The new rates. A key without a rate is removed; keys that are not listed stay unchanged.
     pub limits: BTreeMap<Key, Option<Rate>>,
 }
 
 impl AlterQuota {
-    /// That of an entity to these keys and values.
+    /// Creates a change that sets these keys and values for `entity`.
     ///
     /// # Errors
-    /// Why it cannot be, in Kafka's words where it has some.
+    /// Returns why the change is invalid, with Kafka's message where there is one.
     pub fn new<'a>(
         mut entity: Entity,
         values: impl IntoIterator<Item = (&'a str, Option<f64>)>,
@@ -59,7 +59,7 @@ impl AlterQuota {
                         return Err(format!("Duplicate quota key {word}"));
                     }
                 }
-                // What cannot be there is gone already.
+                // Removing an unknown key is a no-op.
                 (None, None) => {}
                 (None, Some(_)) => return Err(format!("Invalid configuration key {word:.100}")),
             }
@@ -67,10 +67,10 @@ impl AlterQuota {
         Ok(Self { entity, limits })
     }
 
-    /// What a request asks for.
+    /// Parses a request.
     ///
     /// # Errors
-    /// Why it cannot be.
+    /// Returns why the request is invalid.
     pub fn parse(request: &QuotaEntry) -> Result<Self, String> {
         let parts = request.entity.iter().map(|part| (part.kind.as_str(), part.name.as_deref()));
         let values =
@@ -78,12 +78,12 @@ impl AlterQuota {
         Self::new(Entity::parse(parts)?, values)
     }
 
-    /// The inverse.
+    /// Converts the change back to a request.
     pub fn request(&self) -> QuotaEntry {
         entry(&self.entity, self.values())
     }
 
-    /// The entity as [`Quotas`] has it.
+    /// Returns the entity as [`Quotas`] stores it.
     pub fn owner(&self) -> Entity {
         Entity { request_percentage: None, ..self.entity.clone() }
     }
@@ -99,7 +99,7 @@ impl AlterQuota {
         self.entity.request_percentage.is_some()
     }
 
-    /// Leaves out what would not change `quotas`.
+    /// Drops the entries that would not change `quotas`.
     pub fn retain_changes(&mut self, quotas: &Quotas) {
         let owner = self.owner();
         self.limits
@@ -110,7 +110,7 @@ impl AlterQuota {
     }
 }
 
-/// Quotas of an entity, as the native protocol has them.
+/// Returns an entity's quotas in the format of the native protocol.
 pub fn entry(entity: &Entity, limits: impl Iterator<Item = (&'static str, Option<Rate>)>) -> QuotaEntry {
     let limit = |(key, rate): (&str, Option<Rate>)| QuotaLimit {
         key: key.to_owned(),
@@ -122,45 +122,45 @@ pub fn entry(entity: &Entity, limits: impl Iterator<Item = (&'static str, Option
 /// All quotas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Quotas {
-    /// Has every entity with a quota, also one that has only a percentage.
+    /// Contains every entity with a quota, even one that has only a percentage.
     limits: BTreeMap<Entity, Limits>,
     percentages: BTreeMap<Entity, Rate>,
     edition: u64,
 }
 
 impl Quotas {
-    /// Whether nobody has any.
+    /// Returns whether no quota is set.
     pub fn is_empty(&self) -> bool {
         self.limits.is_empty()
     }
 
-    /// How many entities have some.
+    /// Returns the number of entities with quotas.
     pub fn count(&self) -> usize {
         self.limits.len()
     }
 
-    /// Is another number after each change.
+    /// Returns a version number that changes with every update.
     pub const fn edition(&self) -> u64 {
         self.edition
     }
 
-    /// Those of just this entity.
+    /// Returns the quotas set on exactly this entity.
     pub fn get(&self, entity: &Entity) -> Option<&Limits> {
         self.limits.get(entity)
     }
 
-    /// Every key that just this entity has, with its value.
+    /// Iterates over the keys and values set on exactly this entity.
     pub fn values(&self, entity: &Entity) -> impl Iterator<Item = (&'static str, Rate)> {
         let percentage = self.percentages.get(entity).map(|&rate| (REQUEST_PERCENTAGE, rate));
         self.get(entity).into_iter().flatten().map(|(key, &rate)| (key.word(), rate)).chain(percentage)
     }
 
-    /// Those of the entities behind one, or of all.
+    /// Iterates over the entities after `last`, or over all, with their quotas.
     pub fn after(&self, last: Option<&Entity>) -> impl Iterator<Item = (&Entity, &Limits)> + use<'_> {
         self.limits.range((last.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded))
     }
 
-    /// The quota that holds for a client of a user, and whose it is. Each key is looked for by itself.
+    /// Returns the quota that applies to a user's client, and the entity it is set on. Each key is resolved separately.
     pub fn of_client(&self, key: Key, user: &str, client: &str) -> Option<(&Entity, Rate)> {
         let names = |name: &str| [Some(Name::Is(name.to_owned())), Some(Name::Default), None];
         let entities = names(user).into_iter().flat_map(|user| {
@@ -169,7 +169,7 @@ impl Quotas {
         self.first(key, entities)
     }
 
-    /// The same for new connections from an address.
+    /// Returns the quota on new connections from an address, and the entity it is set on.
     pub fn of_address(&self, address: IpAddr) -> Option<(&Entity, Rate)> {
         let names = [Name::Is(address.to_string()), Name::Default];
         self.first(Key::Connections, names.map(|name| Entity { address: Some(name), ..Entity::default() }))
@@ -182,7 +182,7 @@ impl Quotas {
         })
     }
 
-    /// They are like that from now on.
+    /// Applies a change.
     pub fn alter(&mut self, change: &AlterQuota) {
         let owner = change.owner();
         match change.entity.request_percentage {

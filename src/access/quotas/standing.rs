@@ -1,4 +1,4 @@
-//! How one connection stands with quotas.
+//! The quota state of one connection.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -10,26 +10,27 @@ use super::meters::Account;
 use super::{Key, Quotas};
 use crate::permissions::ANONYMOUS;
 
-/// The keys that clients have, in the order of [`Found::accounts`].
+/// The keys that apply to clients, in the order of [`Found::accounts`].
 const KEYS: [Key; 3] = [Key::Produce, Key::Consume, Key::Mutations];
 
-/// Kept with the connection.
+/// The quota state stored with a connection.
 #[derive(Debug, Default)]
 pub struct Standing {
-    /// What its client calls itself.
+    /// The client id.
     client: String,
     found: Option<Box<Found>>,
-    /// It is not read until then.
+    /// The connection is not read until this time.
     pub muted_until: Option<Mono>,
-    /// How long it was to wait for what it has sent last.
+    /// The throttle time for the connection's last request.
     pub wait: Duration,
-    /// It has waited for its next fetch, which is served whatever others have taken meanwhile: so each has its turn.
+    /// Whether the connection has already waited for its next fetch. That fetch is served regardless of what others have used since, so no
+    /// connection starves.
     pub is_due_records: bool,
-    /// What it has sent for partitions that are pushed back, since it waited for that last.
+    /// Work sent to throttled partitions since the connection was last delayed for it.
     pub hot_work: u64,
 }
 
-/// Which quotas hold for it, as long as they and its user are the same.
+/// The quotas that apply to the connection, cached until the quotas or the user change.
 #[derive(Debug)]
 struct Found {
     edition: u64,
@@ -38,9 +39,9 @@ struct Found {
 }
 
 impl Standing {
-    /// Its client calls itself so.
+    /// Sets the client id.
     pub fn name_client(&mut self, name: &str) {
-        // Still longer than each name that has a quota.
+        // The truncated name is still longer than any name with a quota.
         let name = &name[..name.ceil_char_boundary(NAME_BYTES_MAX + 1)];
         if self.client != name {
             name.clone_into(&mut self.client);
@@ -48,7 +49,7 @@ impl Standing {
         }
     }
 
-    /// The quota that holds for it, if one does.
+    /// Returns the quota that applies to the connection, if any.
     pub fn account(
         &mut self,
         quotas: &Quotas,

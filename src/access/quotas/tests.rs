@@ -45,7 +45,7 @@ fn what_would_limit_nobody_is_refused() {
         ("user=", "producer_byte_rate", 1.0, "Empty user"),
         ("user=a user=b", "producer_byte_rate", 1.0, "duplicate"),
         ("user=a ip", "producer_byte_rate", 1.0, "combination"),
-        ("ip=10.0.0.0/8", "connection_creation_rate", 1.0, "no IP address"),
+        ("ip=10.0.0.0/8", "connection_creation_rate", 1.0, "not an IP address"),
         ("ip", "producer_byte_rate", 1.0, "Invalid configuration key"),
         ("user", "connection_creation_rate", 1.0, "Invalid configuration key"),
         ("user", "request_percentage", 0.0, "greater than 0"),

@@ -1,4 +1,4 @@
-//! Why a group lags, is stuck or rebalances, in words, and what to do about it.
+//! Diagnoses why a group lags, is stuck or rebalances, and suggests remedies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,34 +7,34 @@ use ringmain_wire::plural::{agreeing, counted};
 
 use super::{GroupStatus, Share};
 
-/// A partition whose group has committed nothing for so long, though records wait, stands still.
+/// A partition is stalled if its group has committed nothing for this long although records are waiting.
 const STILL_AFTER_MS: i64 = 60_000;
-/// Records that wait for longer than that are more than what is on its way.
+/// Records that wait longer than this are late rather than just in flight.
 const LATE_AFTER_MS: i64 = 10_000;
-/// So many rebalances within this time are too many.
+/// The window and the number of rebalances that together count as too frequent.
 const RESTLESS_MS: i64 = 10 * 60_000;
 const RESTLESS_REBALANCES: usize = 4;
-/// A consumer sends heartbeats every few seconds.
+/// A consumer that is silent this long is suspect, since it sends heartbeats every few seconds.
 const SILENT_AFTER_MS: u64 = 20_000;
-/// Partitions that have to share a lag before one of them can have most of it.
+/// Minimum number of partitions before one of them can be blamed for most of the lag.
 const CROWD_MIN: usize = 4;
-/// A partition with so many times the records of an average one has keys with more records than others.
+/// A partition with this many times the average number of records has skewed keys.
 const HOT_TIMES: i64 = 2;
 
-/// Something that is worth knowing.
+/// One finding of a diagnosis.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     /// A stable name in snake_case.
     pub(crate) code: &'static str,
-    /// Whether somebody should do something.
+    /// Whether action is needed.
     pub(crate) is_trouble: bool,
-    /// What is so.
+    /// The observation.
     pub what: String,
-    /// What to do.
+    /// The remedy.
     pub advice: String,
 }
 
-/// Everything that there is to say of a group, what matters most first; never nothing.
+/// Returns all findings for a group, the most important first. There is always at least one.
 pub fn explain(standing: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
     let look = Look { standing, now };
     let uncommitted = look.uncommitted().into_iter().collect();
@@ -47,7 +47,7 @@ pub fn explain(standing: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
     findings
 }
 
-/// A length of time, as people say it.
+/// Formats a duration for humans.
 pub fn age(ms: i64) -> String {
     const SECOND: i64 = 1_000;
     const MINUTE: i64 = 60 * SECOND;
@@ -80,7 +80,7 @@ impl Look<'_> {
         self.standing.shares.iter().filter_map(Share::lag).sum()
     }
 
-    /// Nobody is there, or somebody is waited for.
+    /// Reports a group that has no members or is waiting for one.
     fn members(&self) -> Vec<Finding> {
         let GroupStatus { name, group, .. } = self.standing;
         let since = age(self.since(group.since));
@@ -110,7 +110,7 @@ impl Look<'_> {
         }
     }
 
-    /// Where the broker assigns: who has not given back what others are to have.
+    /// With broker-side assignment, reports the members that have not released partitions assigned to others.
     fn holders(&self, since: &str) -> Vec<Finding> {
         let group = &self.standing.group;
         let holders = group.members.iter().filter(|member| member.step == "to_release");
@@ -176,7 +176,7 @@ impl Look<'_> {
         findings
     }
 
-    /// Consumers that have nothing to read.
+    /// Reports consumers that have nothing to read.
     fn idlers(&self) -> Vec<Finding> {
         let GroupStatus { group, shares, .. } = self.standing;
         let busy: BTreeSet<&String> = shares.iter().filter_map(|share| share.member.as_ref()).collect();
@@ -201,7 +201,7 @@ impl Look<'_> {
         vec![Finding { code: "idle_members", is_trouble: false, what, advice }]
     }
 
-    /// Consumers with an id of their own whose partitions are kept for them while they are gone.
+    /// Reports absent static members whose partitions are still reserved for them.
     fn silent(&self) -> Vec<Finding> {
         let members = self.standing.group.members.iter();
         let silent =
@@ -219,7 +219,7 @@ impl Look<'_> {
         silent.map(finding).collect()
     }
 
-    /// Partitions that somebody reads, or will, and of which the group has never said how far it is.
+    /// Reports assigned partitions for which the group has never committed an offset.
     fn uncommitted(&self) -> Option<Finding> {
         let shares = self.standing.shares.iter();
         let unsaid: Vec<i64> = shares
@@ -239,7 +239,7 @@ impl Look<'_> {
         (!unsaid.is_empty()).then_some(finding)
     }
 
-    /// It does not come to rest; one whose consumers have read everything and gone does.
+    /// Reports frequent rebalances, unless the group's consumers have read everything and left.
     fn rebalances(&self) -> Vec<Finding> {
         if self.standing.group.state == "Empty" && self.lag() == 0 {
             return Vec::new();
@@ -285,7 +285,7 @@ impl Look<'_> {
         findings
     }
 
-    /// What is wrong with one partition.
+    /// Returns the problem with one partition, if any.
     fn partition(&self, share: &Share) -> Option<Finding> {
         let Share { topic, partition, .. } = share;
         let name = &self.standing.name;
@@ -364,7 +364,7 @@ impl Look<'_> {
         Some(trouble("stands_still", what, advice))
     }
 
-    /// All goes on, and not fast enough.
+    /// Reports a group that makes progress, but too slowly.
     fn late(&self) -> Option<Finding> {
         let GroupStatus { group, shares, .. } = self.standing;
         let late = |share: &&Share| share.waits_since.is_some_and(|since| self.since(since) > LATE_AFTER_MS);
@@ -430,7 +430,7 @@ fn records(count: i64) -> String {
     counted(count, "record")
 }
 
-/// A member as people find it again.
+/// Returns the member's id and host, by which a user can find it.
 fn called(member: &GroupMemberDescription) -> String {
     let host = match member.host.trim_start_matches('/') {
         "" => String::new(),

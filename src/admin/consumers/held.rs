@@ -1,13 +1,14 @@
-//! What holds readers of committed records back.
+//! Finds the open transactions that block readers of committed records.
 
 use std::time::Duration;
 
 use ringmain_client::{Client, TransactionDescription};
 
-/// So long the coordinators of transactions are waited for.
+/// How long to wait for the transaction coordinators.
 const LISTED_WITHIN: Duration = Duration::from_millis(500);
 
-/// None where they cannot be listed at once: by an older broker, for this user, or while coordinators are loading.
+/// Returns the open transactions, or an empty list if they cannot be listed immediately: on an older broker, for this user, or while
+/// coordinators are loading.
 pub async fn open_transactions(client: &Client) -> Vec<TransactionDescription> {
     let client = client.clone().with_group_patience(Duration::ZERO);
     let listed = tokio::time::timeout(LISTED_WITHIN, client.list_transactions(true)).await;

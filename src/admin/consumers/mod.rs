@@ -1,5 +1,4 @@
-//! How consumer groups are doing, and where they go on: seen through the native client, for the command line, HTTP and metrics
-//! alike.
+//! Inspects consumer groups and moves their offsets through the native client, for the CLI, HTTP and metrics.
 //!
 //! Must never import: anything of this crate that serves, boots or hosts.
 
@@ -21,19 +20,19 @@ pub use self::held::open_transactions;
 pub use self::seek::{Move, Place, carry_out, plan};
 pub use self::waiting::{Unread, first_unread};
 
-/// What is said of a partition that does not tell where it begins and ends.
+/// Returns the message for a partition whose start and end offsets are unknown.
 pub fn unknown_ends(topic: &str, partition: PartitionIndex) -> String {
     format!(
         "the offsets of {topic}/{partition} are unknown: it has no leader, or the topic was deleted; see `ringmain cluster health`"
     )
 }
 
-/// A group, and how far it is.
+/// A group and its progress.
 #[derive(Clone, Debug, Default)]
 pub struct GroupStatus {
     pub name: String,
     pub group: DescribeGroupResponse,
-    /// Those that it has read, and those that its members have; by topic and index.
+    /// The partitions with committed offsets or assigned to members, ordered by topic and index.
     pub shares: Vec<Share>,
 }
 
@@ -42,34 +41,34 @@ pub struct GroupStatus {
 pub struct Share {
     pub topic: String,
     pub partition: PartitionIndex,
-    /// The next record that the group reads, and since when that is so; none where it has not said.
+    /// The committed offset and its commit time, or `None` if the group has not committed one.
     pub committed: Option<(Offset, TimestampMs)>,
-    /// Unknown where nobody leads the partition, or it is gone.
+    /// `None` if the partition has no leader or was deleted.
     pub ends: Option<PartitionEnds>,
-    /// Who reads it.
+    /// The member that the partition is assigned to.
     pub member: Option<String>,
-    /// When the first record was written that the group has not read.
+    /// The timestamp of the first record that the group has not read.
     pub waits_since: Option<TimestampMs>,
 }
 
 impl Share {
-    /// Records that the group has not read and still can.
+    /// Returns the number of stored records that the group has not read.
     pub fn lag(&self) -> Option<i64> {
         let (committed, _) = self.committed?;
         let ends = self.ends?;
         Some((ends.stored_end.get() - committed.max(ends.start).get()).max(0))
     }
 
-    /// Records that are stored.
+    /// Returns the number of stored records.
     fn stored(&self) -> i64 {
         self.ends.map_or(0, |ends| ends.stored_end.get() - ends.start.get())
     }
 }
 
-/// Looks at a group, its offsets, and the ends of its partitions.
+/// Fetches a group, its offsets, and the end offsets of its partitions.
 ///
 /// # Errors
-/// When there is no such group, or no answer in time.
+/// Returns an error if the group does not exist or a request times out.
 pub async fn look(client: &Client, name: &str) -> Result<GroupStatus, ClientError> {
     let (group, offsets) = tokio::try_join!(client.describe_group(name), client.committed_offsets(name))?;
     let mut shares = shares(client, offsets, &group).await?;

@@ -1,4 +1,4 @@
-//! Where a group without members goes on: looked up first, so that it can be shown, then committed.
+//! Moves the offsets of a group without members. They are planned first, so that they can be shown, and then committed.
 
 use std::collections::BTreeMap;
 
@@ -7,29 +7,29 @@ use ringmain_wire::ids::{LeaderEpoch, PartitionId, TimestampMs};
 
 use super::unknown_ends;
 
-/// The partitions that are meant.
+/// The partitions to move.
 #[derive(Clone, Debug, Default)]
 pub struct Place {
-    /// Those that the group has read, if none is named.
+    /// If `None`, the topics that the group has read.
     pub topic: Option<String>,
-    /// All, if none is named.
+    /// If empty, all partitions.
     pub partitions: Vec<u32>,
 }
 
-/// A partition in which a group goes on elsewhere.
+/// The change of a group's offset in one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Move {
     pub topic: String,
     pub partition: PartitionIndex,
-    /// None where it has committed nothing.
+    /// `None` if the group has no committed offset.
     pub from: Option<Offset>,
     pub to: Offset,
 }
 
-/// Looks up what `to` means in each partition now. An offset that a partition does not have becomes its nearest end.
+/// Resolves `to` to a current offset in each partition. An offset outside a partition is clamped to its nearest end.
 ///
 /// # Errors
-/// When topic or partition do not exist, or no answer comes in time.
+/// Returns an error if the topic or a partition does not exist, or a request times out.
 pub async fn plan(client: &Client, group: &str, place: &Place, to: Start) -> Result<Vec<Move>, ClientError> {
     let committed = client.committed_offsets(group).await?;
     let committed: BTreeMap<(String, PartitionIndex), Offset> =
@@ -73,10 +73,10 @@ fn without_ends(topic: &str, partition: PartitionIndex) -> ClientError {
     ClientError::Refused { code: ErrorCode::NotLeader, message }
 }
 
-/// Commits it.
+/// Commits the planned offsets.
 ///
 /// # Errors
-/// When the group has members: they would go on where they are, and commit that.
+/// Returns an error if the group has members, which would continue from their own positions and commit those.
 pub async fn carry_out(client: &Client, group: &str, moves: &[Move]) -> Result<(), ClientError> {
     let offset = |one: &Move| GroupOffset {
         topic: one.topic.clone(),

@@ -1,4 +1,4 @@
-//! For how long records wait for a group: the time of the first that it has not read, out of that record itself.
+//! Measures a group's time lag from the timestamp of its first unread record.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,13 +8,13 @@ use tokio::time::timeout;
 
 use super::Share;
 
-/// Partitions that are looked into at once, those with most unread records first: each costs the read of a batch.
+/// Maximum number of partitions to sample, those with the most unread records first. Each costs the read of a batch.
 const PLACES_MAX: usize = 200;
-/// How long all of that may take.
+/// The timeout for all reads together.
 const WITHIN: Duration = Duration::from_secs(1);
 const PREFETCH_BYTES_MAX: u32 = 1 << 20;
 
-/// A record that a group has not read, with others behind it.
+/// A group's first unread record in a partition, and the lag from there.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unread {
     pub topic: String,
@@ -24,12 +24,12 @@ pub struct Unread {
 }
 
 impl Unread {
-    /// The first of a partition, if there is one.
+    /// Returns the first unread record of a partition, if there is one.
     pub fn of(share: &Share) -> Option<Self> {
         let lag = share.lag().filter(|&lag| lag > 0)?;
-        // What retention has taken has no time any more.
+        // Records that retention has deleted have no timestamp to read.
         let offset = share.committed?.0.max(share.ends?.start);
-        // Nor can be read what stands behind an open transaction.
+        // Records behind an open transaction cannot be read either.
         (offset < share.ends?.end).then(|| Self {
             topic: share.topic.clone(),
             partition: share.partition,
@@ -39,7 +39,7 @@ impl Unread {
     }
 }
 
-/// When those records were written. What cannot be read in time is left out.
+/// Returns the timestamps of these records, omitting those that cannot be read in time.
 pub async fn first_unread(
     client: &Client,
     mut places: Vec<Unread>,
@@ -60,7 +60,7 @@ pub async fn first_unread(
         }
         for (topic, starts) in topics {
             if consumer.assign_all(topic, &starts).await.is_err() {
-                // It may have been deleted since.
+                // The topic may have been deleted since.
                 wanted -= starts.len();
             }
         }
@@ -77,7 +77,7 @@ pub async fn first_unread(
             }
         }
     };
-    // Whatever was found by then is told.
+    // Return whatever was found before the timeout.
     let _ = timeout(WITHIN, read).await;
     found
 }

@@ -1,4 +1,4 @@
-//! Permissions.
+//! JSON documents for ACLs.
 
 use ringmain_access::permissions::{Force, Kind, Operation};
 use ringmain_wire::native::permissions::{AclEntry, AclsResponse};
@@ -6,32 +6,32 @@ use ringmain_wire::native::permissions::{AclEntry, AclsResponse};
 use super::answers;
 
 answers! {
-    /// Permissions and bans, by whom they concern.
+    /// Allow and deny ACLs, ordered by principal.
     struct AclsDocument {
         acls: Vec<AclDocument>,
-        /// What the node does with them: `no`, `trial` or `yes`. Null where somebody has only changed some.
+        /// Whether the node enforces them: `no`, `trial` or `yes`. Null in the result of a change.
         in_force: Option<String>,
     }
 
-    /// Somebody may do something with something, or may not.
+    /// Allows or denies a principal an operation on a resource.
     struct AclDocument {
-        /// `User:` and a name, or `User:*` for everybody.
+        /// `User:` and a name, or `User:*` for all users.
         principal: String,
-        /// Whether it may.
+        /// Whether the operation is allowed or denied.
         allowed: bool,
-        /// What may be done: `read`, `write`, …
+        /// The operation: `read`, `write`, …
         operation: String,
-        /// With what kind of thing: `topic`, `group`, `cluster` or `transactional-id`.
+        /// The resource type: `topic`, `group`, `cluster` or `transactional-id`.
         resource: String,
-        /// Which one; `*` for all.
+        /// The resource name; `*` for all.
         name: String,
-        /// All whose names begin so.
+        /// Whether the name is a prefix.
         prefix: bool,
-        /// From which address; `*` for all.
+        /// The client address; `*` for all.
         host: String,
     }
 
-    /// Whether permissions only tell what they would refuse.
+    /// Whether ACL denials are only logged, not enforced.
     struct TrialDocument {
         trial: bool,
     }
@@ -52,7 +52,7 @@ impl AclsDocument {
 impl AclDocument {
     fn new(entry: AclEntry) -> Self {
         let AclEntry { principal, kind, name, is_prefix, operation, is_allowed, host } = entry;
-        // Those that came with a later release have numbers here.
+        // Values from a later release are shown as numbers.
         let resource = Kind::of_number(kind).map_or_else(|| kind.to_string(), |kind| kind.to_string());
         let operation =
             Operation::of_number(operation).map_or_else(|| operation.to_string(), |it| it.to_string());

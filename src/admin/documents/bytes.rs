@@ -1,4 +1,4 @@
-//! Bytes in JSON: text where they are text, base64 where they are not.
+//! Encodes bytes in JSON: as text if they are UTF-8, and otherwise as base64.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::Schema;
 
-/// Bytes as they stand in JSON: a string where they are UTF-8, `{"base64": …}` where not, null where there are none.
+/// Serializes bytes as a string if they are UTF-8, as `{"base64": …}` if not, and as null if absent.
 #[derive(Clone, Copy, Debug)]
 pub struct JsonBytes<'a>(pub Option<&'a [u8]>);
 
@@ -37,7 +37,7 @@ impl Schema for JsonBytes<'_> {
     }
 }
 
-/// The same, owned.
+/// The owned form of `JsonBytes`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnedBytes(pub Option<Vec<u8>>);
 

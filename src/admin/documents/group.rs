@@ -1,4 +1,4 @@
-//! Consumer groups.
+//! JSON documents for consumer groups.
 
 use ringmain_client::{
     GroupListing, GroupMemberDescription, GroupRebalance, TimestampMs, assigned_partitions,
@@ -18,12 +18,12 @@ answers! {
         group: String,
         /// Empty, PreparingRebalance, CompletingRebalance or Stable.
         state: String,
-        /// Null where only offsets were ever committed.
+        /// Null if the group has only ever committed offsets.
         protocol_type: Option<String>,
         members: u32,
     }
 
-    /// A group, who is in it, and how far it is.
+    /// A group, its members and its progress.
     struct GroupDocument {
         group: String,
         /// Empty, PreparingRebalance, CompletingRebalance or Stable.
@@ -31,102 +31,102 @@ answers! {
         since_ms: i64,
         generation: i32,
         protocol_type: Option<String>,
-        /// How partitions are shared out.
+        /// The partition assignment strategy.
         protocol: Option<String>,
         leader: Option<String>,
-        /// Records that the group has not read, where that is known.
+        /// Records that the group has not read, as far as known.
         lag: i64,
         members: Vec<GroupMemberDocument>,
         partitions: Vec<GroupPartitionDocument>,
-        /// The last ones, oldest first.
+        /// The most recent rebalances, oldest first.
         rebalances: Vec<RebalanceDocument>,
     }
 
-    /// A member.
+    /// A group member.
     struct GroupMemberDocument {
         member: String,
-        /// The id that it keeps over restarts.
+        /// The static instance id, which persists across restarts.
         instance: Option<String>,
         client: String,
         host: String,
-        /// How far it is: to_join, joined, to_sync, synced or assigned.
+        /// The member's step in the rebalance: to_join, joined, to_sync, synced or assigned.
         step: String,
-        /// Since when nothing was heard of it.
+        /// The time since the member was last heard from.
         silent_ms: u64,
         session_timeout_ms: u32,
         rebalance_timeout_ms: u32,
         partitions: Vec<PlaceDocument>,
     }
 
-    /// A partition by the name of its topic.
+    /// A partition, identified by topic name and index.
     struct PlaceDocument {
         topic: String,
         partition: u32,
     }
 
-    /// How far a group is in a partition.
+    /// A group's progress in a partition.
     struct GroupPartitionDocument {
         topic: String,
         partition: u32,
-        /// The next record that it reads; null where it has not said.
+        /// The next offset to read; null if the group has not committed one.
         committed_offset: Option<i64>,
         committed_at_ms: Option<i64>,
         end_offset: Option<i64>,
         lag: Option<i64>,
-        /// When the first record was written that it has not read.
+        /// The timestamp of the first record that the group has not read.
         waits_since_ms: Option<i64>,
-        /// Who reads it.
+        /// The member that the partition is assigned to.
         member: Option<String>,
     }
 
-    /// A rebalance of the past.
+    /// A past rebalance.
     struct RebalanceDocument {
         at_ms: i64,
-        /// Null if it has not come to that.
+        /// Null if the rebalance has not completed.
         ended_ms: Option<i64>,
         member: String,
-        /// What the member did.
+        /// The member's action that triggered the rebalance.
         cause: String,
         reason: Option<String>,
     }
 
-    /// Why a group is as it is.
+    /// A diagnosis of a group's state.
     struct ExplanationDocument {
         group: String,
         state: String,
-        /// Whether nobody has to do anything.
+        /// Whether no action is needed.
         well: bool,
         findings: Vec<FindingDocument>,
     }
 
-    /// Something that is worth knowing.
+    /// One finding of a diagnosis.
     struct FindingDocument {
         /// A stable name.
         code: String,
-        /// Whether somebody should do something.
+        /// Whether action is needed.
         trouble: bool,
         what: String,
         advice: String,
     }
 
-    /// Where a group goes on.
+    /// The new offsets of a group.
     struct SeekDocument {
         group: String,
-        /// Whether it was only looked up.
+        /// Whether the offsets were only computed, not committed.
         dry_run: bool,
         partitions: Vec<MoveDocument>,
     }
 
-    /// A partition in which a group goes on elsewhere.
+    /// The change of a group's offset in one partition.
     struct MoveDocument {
         topic: String,
         partition: u32,
-        /// Null where the group had committed nothing.
+        /// Null if the group had no committed offset.
         from_offset: Option<i64>,
         to_offset: i64,
     }
 
-    /// Groups that are gone.
+    /// The deleted groups.
     struct DeletedGroupsDocument {
         groups: Vec<String>,
     }

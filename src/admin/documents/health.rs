@@ -1,4 +1,4 @@
-//! Whether a node is as it should be.
+//! The JSON document for a node's health.
 
 use ringmain_client::TransactionDescription;
 use ringmain_metadata::health::{
@@ -12,21 +12,21 @@ use ringmain_wire::plural::{agreeing, counted};
 use super::{HotDocument, TransactionDocument, answers};
 
 answers! {
-    /// Whether the node that answers is healthy.
+    /// The health of the responding node.
     struct HealthDocument {
         healthy: bool,
         node: u32,
         version: String,
         shards: usize,
-        /// What is not as it should be, in words.
+        /// Descriptions of the problems found.
         problems: Vec<String>,
-        /// The nodes of its cluster, as this one sees them; none where it is of a release before it could tell.
+        /// The cluster's nodes as this node sees them; empty if its release is too old to report them.
         nodes: Vec<PeerDocument>,
-        /// Nodes that are leaving and partitions that are moving, and what that waits for, in words.
+        /// Descriptions of leaving nodes and moving partitions, and of what they wait for.
         #[serde(skip_serializing_if = "Vec::is_empty")]
         under_way: Vec<String>,
-        /// Partitions of the cluster that get more than their shards can take, and what helps, in words. Nothing is broken, so they leave
-        /// the node healthy.
+        /// Descriptions of the cluster's partitions that get more than their shards can handle, with remedies. Nothing is broken, so they
+        /// do not make the node unhealthy.
         #[serde(skip_serializing_if = "Vec::is_empty")]
         hot: Vec<String>,
     }
@@ -34,22 +34,22 @@ answers! {
     /// A node of the cluster.
     struct PeerDocument {
         node: u32,
-        /// Where other nodes find it; empty for the one that answers.
+        /// The address at which other nodes reach it; empty for the responding node.
         address: String,
-        /// Empty before it was ever heard.
+        /// Empty if the node has never been in contact.
         version: String,
         reachable: bool,
     }
 }
 
 impl HealthDocument {
-    /// The same with those of the `open` transactions that hold readers back for too long.
+    /// Adds the `open` transactions that have blocked readers for too long.
     pub fn with_transactions(mut self, open: Vec<TransactionDescription>) -> Self {
         self.problems.extend(open.into_iter().filter_map(|told| TransactionDocument::new(told).problem()));
         Self { healthy: self.problems.is_empty(), ..self }
     }
 
-    /// The same with hot partitions, and with their keys as far as these were told.
+    /// Adds the hot partitions, with their keys if these were reported.
     pub fn with_hot(self, told: Option<HotResponse>) -> Self {
         Self { hot: told.map_or_else(Vec::new, |told| HotDocument::new(told).in_short()), ..self }
     }
@@ -86,10 +86,10 @@ impl PeerDocument {
     }
 }
 
-/// A certificate is told of so many days before it ends.
+/// A certificate is reported this many days before it expires.
 const CERTIFICATE_DAYS: u64 = 14;
 
-/// What is wrong with the node's certificate: its first shard tells how that stands.
+/// Returns the problem with the node's certificate, if any. The first shard reports its status.
 fn certificate_problem(stats: &StatsResponse) -> Option<String> {
     let told = |name: &str| {
         let mut counters = stats.shards.iter().flat_map(|shard| &shard.counters);
@@ -98,7 +98,7 @@ fn certificate_problem(stats: &StatsResponse) -> Option<String> {
     let days = told("certificate_days_left");
     let is_refused = told("certificate_renewal_refused").is_some_and(|refused| refused > 0);
     let end = match days.filter(|&days| days <= CERTIFICATE_DAYS) {
-        // An older certificate is refused by every client.
+        // Every client rejects an expired certificate.
         Some(0) => Some("the certificate ends within a day, or has ended".to_owned()),
         Some(days) => Some(format!("the certificate ends in {}", counted(days, "day"))),
         None => None,
@@ -114,14 +114,14 @@ fn certificate_problem(stats: &StatsResponse) -> Option<String> {
     }
 }
 
-/// What a shard's numbers say; `is_reported`: the cluster itself has said what is wrong between nodes, of which there are several if
-/// `is_among_others`.
+/// Returns the problems that a shard's counters show. `is_reported` means that the cluster has already reported problems between nodes;
+/// `is_among_others` that there are several nodes.
 fn problems_of(stats: &ShardStats, is_reported: bool, is_among_others: bool) -> Vec<String> {
     let shard = stats.shard;
     let told =
         |name: &str| stats.counters.iter().find(|counter| counter.name == name).map(|counter| counter.value);
     let count = |name: &str| told(name).unwrap_or(0);
-    // Version 0.1.0 only tells how often damage was found.
+    // Version 0.1.0 reports only how often damage was found.
     let corrupt = told("segments_corrupt").unwrap_or_else(|| count("segments_damaged_total"));
     let (damaged, unserved) = (count("partitions_damaged"), count("segments_unserved"));
     let behind: Vec<_> = stats.counters.iter().filter_map(of_counter).collect();
@@ -145,7 +145,7 @@ fn problems_of(stats: &ShardStats, is_reported: bool, is_among_others: bool) -> 
         ),
         (
             corrupt,
-            format!("rot was found in {}; the broker's log says where", counted(corrupt, "segment")),
+            format!("corruption was found in {}; the broker's log says where", counted(corrupt, "segment")),
         ),
         (
             unserved,
@@ -158,7 +158,7 @@ fn problems_of(stats: &ShardStats, is_reported: bool, is_among_others: bool) -> 
         ),
         (
             count("inspections_held_up"),
-            "segments cannot be inspected, so that rot would go unnoticed; raise the limits of open files and of threads \
+            "segments cannot be inspected, so corruption would go unnoticed; raise the limits of open files and of threads \
              (ulimit -n, ulimit -u)"
                 .to_owned(),
         ),
@@ -236,7 +236,7 @@ mod tests {
         for (problem, words) in found.iter().zip([
             "deletes records of 1 partition within",
             "1 partition is damaged and takes no records; ",
-            "rot was found in 1 segment; ",
+            "corruption was found in 1 segment; ",
             "1 segment is missing, unreadable or damaged: readers do not get all of its records; ",
         ]) {
             assert!(problem.contains(words), "{problem}");
@@ -268,7 +268,7 @@ mod tests {
         let health = HealthDocument::new(&stats, Some(&cluster));
         assert_eq!(health.problems.len(), 3, "{health:?}");
         assert_eq!(health.problems[0], cluster.problems[0]);
-        let lacking = "3 partitions led here have fewer copies in sync than there should be: the disk of node 3 is full; ";
+        let lacking = "3 partitions led here have fewer replicas in sync than there should be: the disk of node 3 is full; ";
         assert!(health.problems[1].contains(lacking), "{health:?}");
         assert!(health.problems[2].contains("1 partition has fewer records here"), "{health:?}");
         assert_eq!((health.nodes[0].node, health.nodes[0].reachable), (2, false));

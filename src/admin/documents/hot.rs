@@ -1,4 +1,4 @@
-//! The busiest partitions, which of them are hot, and what helps.
+//! JSON documents for the busiest partitions, which of them are hot, and the remedies.
 
 use std::cmp::Reverse;
 
@@ -8,66 +8,66 @@ use ringmain_wire::plural::{grouped, size};
 use super::answers;
 use super::bytes::OwnedBytes;
 
-/// The batches that are advised.
+/// The recommended batch size.
 const BATCH_BYTES: u64 = 32 << 10;
-/// From this share on, in thousandths, one key is why a partition is hot.
+/// The fraction of the load, in thousandths, from which a single key counts as the cause of a hot partition.
 const KEY_SHARE_HOT: u16 = 500;
-/// The limit at a node that does not lead the partition.
+/// The limit reported by a node that does not lead the partition.
 const FORWARDING: &str = "forwarding";
-/// No more suffixes are advised for a key: they would spread it no better.
+/// Maximum number of suffixes recommended for a key. More would not spread it better.
 const SUFFIXES_MAX: u32 = 100;
 
 answers! {
-    /// The partitions of the cluster that have taken a tenth of a shard's writing or more in the last seconds.
+    /// The partitions of the cluster that accounted for at least a tenth of a shard's writes in the last seconds.
     struct HotDocument {
         /// Hot ones first, then by bytes.
         partitions: Vec<BusyDocument>,
-        /// Nodes that have not answered, or run a release that cannot tell: what they lead is missing.
+        /// Nodes that have not responded, or whose release cannot report this. The partitions they lead are missing.
         unheard_nodes: Vec<u32>,
     }
 
-    /// One of them.
+    /// A busy partition.
     struct BusyDocument {
         topic: String,
         partition: u32,
-        /// Its leader, unless the limit is `forwarding`.
+        /// The partition's leader, unless the limit is `forwarding`.
         node: u32,
         shard: u16,
         records_per_second: u64,
         batches_per_second: u64,
-        /// Of batches, as compressed.
+        /// Bytes of batches, as compressed.
         bytes_per_second: u64,
-        /// Its part of all that its shard writes, from 0 to 1.
+        /// The partition's fraction of its shard's writes, from 0 to 1.
         share_of_shard: f64,
-        /// Whether it gets as much as its shard can take.
+        /// Whether the partition gets as much as its shard can handle.
         hot: bool,
-        /// What does not keep up with it then: `processor`, `disk` or `copies`; `forwarding` at a node that sends its batches on to
-        /// the leader.
+        /// The bottleneck of a hot partition: `processor`, `disk` or `copies` (replication); `forwarding` at a node that forwards its
+        /// batches to the leader.
         limit: Option<String>,
         hot_for_seconds: Option<u64>,
-        /// Whether its producers wait, so that other partitions of its shard need not.
+        /// Whether the partition's producers are throttled to protect the other partitions of its shard.
         pushed_back: bool,
-        /// The keys with most of its load, by samples; null for who may not read the topic.
+        /// The keys with most of the load, from samples; null if the caller may not read the topic.
         keys: Option<Vec<KeyDocument>>,
-        /// What is the matter with a hot one, in words.
+        /// A description of the problem, for a hot partition.
         words: Option<String>,
-        /// What helps a hot one, the most promising first.
+        /// The remedies for a hot partition, the most promising first.
         remedies: Vec<RemedyDocument>,
     }
 
-    /// A key of many records.
+    /// A frequent key.
     struct KeyDocument {
-        /// Its first 64 bytes; null stands for records without a key.
+        /// The key's first 64 bytes; null for records without a key.
         key: OwnedBytes,
-        /// How many bytes it has.
+        /// The key's length in bytes.
         bytes: u32,
-        /// Its part of the partition's load, by bytes and batches, from 0 to 1.
+        /// The key's fraction of the partition's load, by bytes and batches, from 0 to 1.
         share: f64,
-        /// The key as it may be shown to people.
+        /// The key in a form that is safe to display.
         words: String,
     }
 
-    /// Something that helps.
+    /// A remedy for a hot partition.
     struct RemedyDocument {
         /// `to_leader`, `more_shards`, `salted_key`, `more_partitions`, `batches` or `more_consumers`.
         remedy: String,
@@ -86,7 +86,7 @@ impl HotDocument {
         Self { partitions, unheard_nodes: told.unheard.into_iter().map(|node| node.get()).collect() }
     }
 
-    /// A line for each hot partition.
+    /// Returns a line for each hot partition.
     pub fn in_short(&self) -> Vec<String> {
         let line = |busy: &BusyDocument| {
             let first = busy.remedies.first().map(|remedy| format!(" {}", remedy.words)).unwrap_or_default();
@@ -97,12 +97,12 @@ impl HotDocument {
 }
 
 impl BusyDocument {
-    /// Whether its node only sends its batches on.
+    /// Returns whether the node only forwards the partition's batches.
     pub fn is_sent_on(&self) -> bool {
         self.limit.as_deref() == Some(FORWARDING)
     }
 
-    /// In a cluster with so many `shards`.
+    /// Creates the document for a cluster with `shards` shards in total.
     fn new(at: &ShardHeat, busy: &BusyPartition, shards: u32) -> Self {
         let heat = busy.heat.as_ref();
         Self {
@@ -132,13 +132,13 @@ impl KeyDocument {
     }
 }
 
-/// A key on one line, with nothing in it that a terminal would obey.
+/// Formats a key on one line, without terminal control characters.
 fn shown(key: &FrequentKey) -> String {
     let Some(head) = &key.head else { return "no key".to_owned() };
     let is_cut = head.len() < key.length as usize;
     let text = match str::from_utf8(head) {
         Ok(text) => Some(text),
-        // Its last letter was cut in two.
+        // The truncation split the last character.
         Err(error) if is_cut && error.error_len().is_none() => {
             str::from_utf8(&head[..error.valid_up_to()]).ok()
         }
@@ -155,7 +155,7 @@ fn percent(thousandths: u16) -> u16 {
     (thousandths + 5) / 10
 }
 
-/// What is the matter with a partition, if it is hot.
+/// Describes a partition's problem, if it is hot.
 fn matter(at: &ShardHeat, busy: &BusyPartition) -> Option<String> {
     let heat = busy.heat.as_ref()?;
     let shard = format!("node {}, shard {}", at.node, at.shard);
@@ -166,7 +166,7 @@ fn matter(at: &ShardHeat, busy: &BusyPartition) -> Option<String> {
         _ => format!("replication from {shard} can take"),
     };
     let keys = match busy.keys.as_deref() {
-        None => "Who may read the topic is told its keys.".to_owned(),
+        None => "Its keys are shown only to users who may read the topic.".to_owned(),
         Some([]) => "No key stands out.".to_owned(),
         Some([key, ..]) if key.head.is_none() => format!("{} % of that has no key.", percent(key.share)),
         Some([key, ..]) => format!("{} % of that has the key {}.", percent(key.share), shown(key)),
@@ -185,7 +185,7 @@ fn matter(at: &ShardHeat, busy: &BusyPartition) -> Option<String> {
     ))
 }
 
-/// Where keys may not be seen, all that could help is named.
+/// Returns the remedies. If the caller may not see keys, all remedies that could help are listed.
 fn remedies(busy: &BusyPartition, shards: u32) -> Vec<RemedyDocument> {
     let BusyPartition { topic, partitions, records_per_second: records, .. } = busy;
     let first_key = busy.keys.as_ref().and_then(|keys| keys.first()).filter(|key| key.head.is_some());
@@ -241,7 +241,7 @@ fn remedies(busy: &BusyPartition, shards: u32) -> Vec<RemedyDocument> {
         "Add shards (serve --shards, a core for each) or nodes: there is one shard, which gets all records however they are spread."
             .to_owned()
     });
-    // Fewer requests are all that helps a lone shard.
+    // For a single shard, only fewer requests help.
     let (first, later) = if shards == 1 { (batches, None) } else { (None, batches) };
     let all = [
         ("to_leader", to_leader),

@@ -1,4 +1,4 @@
-//! The members of a cluster, what moves between them, and what it costs to go on without some.
+//! JSON documents for a cluster's members, the moves between them, and the cost of recovering without lost nodes.
 
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::layout::{
@@ -14,62 +14,62 @@ answers! {
         /// Nodes that have left.
         former_nodes: Vec<u32>,
         moves: Vec<MoveDocument>,
-        /// Partitions that the cluster is going to move by itself, behind those.
+        /// Further partitions that the cluster will move automatically after the current moves.
         moves_planned: u64,
-        /// The lowest ceiling that a node has for moves; null without any.
+        /// The lowest throttle rate for moves on any node; null if there is none.
         throttle_bytes_per_second: Option<u64>,
-        /// How fast what is left to be moved has shrunk lately; below 0 where it grows, null before that is known.
+        /// How fast the data left to move has shrunk recently; negative if it grows, null until known.
         gain_bytes_per_second: Option<i64>,
-        /// What is under way and what it waits for, in words.
+        /// Descriptions of the operations in progress and what they wait for.
         under_way: Vec<String>,
-        /// When the cluster has gone on without lost disks.
+        /// The times when the cluster recovered without lost disks.
         recoveries: Vec<RecoveryDocument>,
     }
 
-    /// A member.
+    /// A cluster member.
     struct MemberDocument {
         node: u32,
         rack: Option<String>,
-        /// Whether it votes on the metadata.
+        /// Whether the node is a voter for the metadata log.
         votes: bool,
-        /// Whether it is being decommissioned.
+        /// Whether the node is being decommissioned.
         leaving: bool,
-        /// When it joined, in milliseconds since 1970; null of those that founded the cluster.
+        /// When the node joined, in milliseconds since 1970; null for the cluster's founders.
         joined_ms: Option<i64>,
     }
 
-    /// A partition on its way.
+    /// A partition that is being moved.
     struct MoveDocument {
         topic: String,
         partition: u32,
         from: Vec<u32>,
         to: Vec<u32>,
-        /// What the new copies lack, roughly; null while no leader has told.
+        /// The approximate bytes that the new replicas lack; null until a leader has reported it.
         bytes_left: Option<u64>,
-        /// Nodes that are gone, or whose disks are full.
+        /// Nodes that are down or whose disks are full.
         waits_for: Vec<u32>,
     }
 
-    /// A cluster has gone on without lost disks.
+    /// A recovery of the cluster without lost disks.
     struct RecoveryDocument {
-        /// With what this node had.
+        /// The node whose data the cluster recovered from.
         node: u32,
         /// In milliseconds since 1970.
         at_ms: i64,
     }
 
-    /// What had no leader.
+    /// The partitions and metadata that had no leader.
     struct LossDocument {
         cluster_id: String,
-        /// The one that answers.
+        /// The responding node.
         node: u32,
         has_controller: bool,
-        /// Members of which nothing is heard.
+        /// Members that are not in contact.
         away: Vec<u32>,
-        /// Members with another disk than the cluster knows.
+        /// Members whose disk is not the one that the cluster knows.
         emptied: Vec<u32>,
         partitions: Vec<OrphanDocument>,
-        /// Whether the loss was accepted, and all of it has a leader again.
+        /// Whether the loss was accepted and everything has a leader again.
         recovered: bool,
     }
 
@@ -78,7 +78,7 @@ answers! {
         topic: String,
         partition: u32,
         nodes: Vec<u32>,
-        /// Records from this offset on may be lost; null where the node that answers has no copy.
+        /// Records from this offset on may be lost; null if the responding node has no replica.
         lost_from: Option<i64>,
     }
 }

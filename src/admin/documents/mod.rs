@@ -1,4 +1,4 @@
-//! JSON documents that programs read: the command line and HTTP give the same ones. Fields may only be added.
+//! The JSON documents that both the CLI and the HTTP API return. Programs read them, so fields may only be added.
 
 mod acl;
 mod bytes;

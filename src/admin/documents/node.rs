@@ -1,4 +1,4 @@
-//! What the shards of a node hold and have done.
+//! JSON documents for the contents and counters of a node's shards.
 
 use std::collections::BTreeMap;
 
@@ -12,11 +12,11 @@ answers! {
     /// The cluster's nodes.
     struct InfoDocument {
         cluster_id: String,
-        /// The one that answers first, with its shards; the others as it sees them.
+        /// The responding node first, with its shards, and then the others as it sees them.
         nodes: Vec<NodeDocument>,
-        /// The node that decides on topics; null if there is none now, or it is not known.
+        /// The controller, which manages topics; null if there is none or it is unknown.
         controller: Option<u32>,
-        /// Its members and what moves between them, where there are several or were.
+        /// The members and the moves between them, if the cluster has or had several nodes.
         #[serde(skip_serializing_if = "Option::is_none")]
         layout: Option<LayoutDocument>,
     }
@@ -26,17 +26,17 @@ answers! {
         node: u32,
         version: String,
         shards: Vec<ShardDocument>,
-        /// How long produce requests have spent in each of their stages, where that was asked for.
+        /// The time that produce requests spent in each stage, if requested.
         #[serde(skip_serializing_if = "Option::is_none")]
         stages: Option<Vec<StageDocument>>,
-        /// Where other nodes find it; empty for the one that answers.
+        /// The address at which other nodes reach it; empty for the responding node.
         address: String,
         reachable: bool,
-        /// Where Kafka clients are told to connect to it. Empty if it serves none, or tells each the host that it has used.
+        /// The address advertised to Kafka clients. Empty if the node serves none, or advertises to each client the host that it used.
         kafka_address: String,
-        /// What carries out its IO, `uring` or `epoll`; null if it has not said that.
+        /// The IO driver, `uring` or `epoll`; null if not reported.
         driver: Option<String>,
-        /// Why that is not io_uring, and what would allow it; null if it is.
+        /// Why the driver is not io_uring, and what would enable it; null if it is.
         driver_reason: Option<String>,
     }
 
@@ -44,7 +44,7 @@ answers! {
     struct ShardDocument {
         shard: u16,
         memory: Vec<MemoryDocument>,
-        /// Numbers by name; those that end in `_total` count since the start of the node.
+        /// Counters by name; those that end in `_total` count since the node started.
         counters: BTreeMap<String, u64>,
     }
 
@@ -55,7 +55,7 @@ answers! {
         bytes_max: Option<u64>,
     }
 
-    /// Latencies of one stage since the start of the node. Null where nothing was counted.
+    /// The latencies of one stage since the node started. Null if there are no samples.
     struct StageDocument {
         stage: String,
         count: u64,
@@ -67,7 +67,7 @@ answers! {
 }
 
 impl InfoDocument {
-    /// The node that answered, with its latencies if they were asked for.
+    /// Describes the responding node, with its latencies if they were requested.
     pub fn new(
         stats: &StatsResponse,
         stages: Option<&[StageLatency]>,
@@ -115,7 +115,7 @@ impl NodeDocument {
         }
     }
 
-    /// The same with what is known of its driver.
+    /// Adds what is known about the node's driver.
     fn driven(self, drivers: &[NodeDriver]) -> Self {
         let known = drivers.iter().find(|driver| driver.node.get() == self.node);
         let said = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
@@ -137,7 +137,7 @@ impl ShardDocument {
 }
 
 impl StageDocument {
-    /// One for each stage.
+    /// Returns one document for each stage.
     pub fn of(stages: &[StageLatency]) -> Vec<Self> {
         stages.iter().map(Self::new).collect()
     }
@@ -155,7 +155,7 @@ impl StageDocument {
     }
 }
 
-/// To a tenth.
+/// Converts to microseconds, rounded to a tenth.
 fn microseconds(nanos: u64) -> f64 {
     (nanos as f64 / 100.0).round() / 10.0
 }

@@ -1,36 +1,36 @@
-//! Quotas.
+//! JSON documents for quotas.
 
 use ringmain_access::quotas::{Key, REQUEST_PERCENTAGE, Subject};
 use ringmain_wire::native::quotas::QuotaEntry;
 
 use super::answers;
 
-/// Stands for each user, client or address that has no quota of its own.
+/// The name of the default entity, for each user, client or address without a quota of its own.
 pub const DEFAULT: &str = "*";
 
 answers! {
-    /// Quotas, by whom they concern.
+    /// Quotas, ordered by entity.
     struct QuotasDocument {
         quotas: Vec<QuotaDocument>,
     }
 
-    /// What a user, a client id, both, or an address may take of each node in a second. Null where it has no such quota.
+    /// The per-second limits on each node for a user, a client id, both, or an address. Null where no such quota is set.
     struct QuotaDocument {
-        /// `*` for each one that has none of its own.
+        /// The user; `*` for each user without a quota of its own.
         user: Option<String>,
-        /// The same.
+        /// The client id; `*` for each client without a quota of its own.
         client_id: Option<String>,
-        /// The same.
+        /// The address; `*` for each address without a quota of its own.
         ip: Option<String>,
         /// Bytes of produce requests.
         producer_byte_rate: Option<u64>,
-        /// Bytes of answers to fetches.
+        /// Bytes of fetch responses.
         consumer_byte_rate: Option<u64>,
         /// Partitions that are created or deleted.
         controller_mutation_rate: Option<f64>,
         /// New connections.
         connection_creation_rate: Option<u64>,
-        /// Kafka's quota on thread time, which is stored and limits nobody. Left out if there is none.
+        /// Kafka's quota on thread time, which is stored but not enforced. Omitted if it is not set.
         #[serde(skip_serializing_if = "Option::is_none")]
         request_percentage: Option<f64>,
     }

@@ -1,4 +1,4 @@
-//! A record that was read.
+//! The JSON document for a consumed record.
 
 use bytes::Bytes;
 use ringmain_client::Record;
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{JsonBytes, Schema};
 
-/// A record for programs.
+/// A record in machine-readable form.
 #[derive(Serialize)]
 pub struct RecordDocument<'a> {
     topic: &'a str,

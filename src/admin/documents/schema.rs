@@ -1,15 +1,15 @@
-//! What a document looks like, as JSON Schema: made of its fields, their types and their comments.
+//! Derives the JSON Schema of a document from its fields, their types and their doc comments.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
-/// Something that stands in JSON.
+/// A type with a JSON Schema.
 pub trait Schema {
-    /// Whether a field of a request may be left out.
+    /// Whether a request field of this type may be omitted.
     const IS_OPTIONAL: bool = false;
 
-    /// Its schema.
+    /// Returns the type's schema.
     fn schema() -> Value;
 }
 
@@ -21,7 +21,7 @@ pub struct Field {
     pub is_required: bool,
 }
 
-/// Declares documents that are given out. A field with a serde attribute may be left out.
+/// Declares response documents. A field with a serde attribute is optional.
 #[macro_export]
 macro_rules! answers {
     ($($(#[doc = $doc:literal])* struct $name:ident {
@@ -46,7 +46,7 @@ macro_rules! answers {
     )*};
 }
 
-/// Declares documents that are taken; a field that they do not have is refused, so that a typo is told.
+/// Declares request documents. Unknown fields are rejected, so that typos are reported.
 #[macro_export]
 macro_rules! requests {
     ($($(#[doc = $doc:literal])* struct $name:ident {
@@ -76,7 +76,7 @@ macro_rules! requests {
 
 pub use {answers, requests};
 
-/// The schema of an object with those fields.
+/// Returns the schema of an object with these fields.
 pub fn schema_of(doc: &str, fields: impl IntoIterator<Item = Field>) -> Value {
     let (mut properties, mut required) = (Map::new(), Vec::new());
     for Field { name, doc, mut schema, is_required } in fields {

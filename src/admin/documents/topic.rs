@@ -1,4 +1,4 @@
-//! Topics and their partitions.
+//! JSON documents for topics and their partitions.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use ringmain_wire::native::messages::{PartitionMetadata, TopicDescription, Topic
 
 use super::answers;
 
-/// First and next offset of each partition that was asked, or why they are not known.
+/// The first and next offset of each queried partition, or why they are unknown.
 pub type Ends = BTreeMap<PartitionIndex, Result<(Offset, Offset), ClientError>>;
 
 answers! {
@@ -25,37 +25,36 @@ answers! {
         id: String,
         partitions: u32,
         replication_factor: u16,
-        /// What it takes on the disks of the node that answers; null where nobody asked.
+        /// The topic's size on the disks of the responding node; null if not requested.
         bytes_on_disk: Option<u64>,
     }
 
     /// A topic.
     struct TopicDocument {
         name: String,
-        /// Another one after the topic was deleted and created again.
+        /// Changes when the topic is deleted and recreated.
         id: String,
         replication_factor: u16,
-        /// What an acknowledgement means.
+        /// What an acknowledgement guarantees.
         durability: String,
-        /// Within how many milliseconds compaction removes a value whose key was deleted or has another one since; null where nothing
-        /// limits that.
+        /// The time in milliseconds within which compaction removes a value whose key was deleted or overwritten; null if it is unbounded.
         replaced_gone_within_ms: Option<u64>,
         partitions: Vec<PartitionDocument>,
         /// Settings that differ from the defaults.
         configs: BTreeMap<String, String>,
-        /// All settings, with the values in force.
+        /// All settings, with their effective values.
         values: BTreeMap<String, String>,
-        /// Settings whose effect is not the one that they have in Kafka, each with what happens instead. Left out if there are none.
+        /// Settings that behave differently than in Kafka, each with its actual effect. Omitted if there are none.
         #[serde(skip_serializing_if = "BTreeMap::is_empty")]
         differences: BTreeMap<String, String>,
-        /// What it takes on the disks of the node that answers; null where nobody asked.
+        /// The topic's size on the disks of the responding node; null if not requested.
         bytes_on_disk: Option<u64>,
     }
 
     /// A partition.
     struct PartitionDocument {
         partition: u32,
-        /// The node that leads it; null where none does.
+        /// The leader node; null if there is none.
         leader: Option<u32>,
         shard: u16,
         leader_epoch: i32,
@@ -64,29 +63,29 @@ answers! {
         /// The offset of the next record.
         end_offset: Option<i64>,
         damaged: bool,
-        /// Why the offsets are not known; null where they are, or where nobody asked.
+        /// Why the offsets are unknown; null if they are known or were not requested.
         offsets_error: Option<String>,
-        /// Null where nobody asked.
+        /// Null if not requested.
         replicas: Option<Vec<ReplicaDocument>>,
     }
 
     /// A replica of a partition, as its leader sees it.
     struct ReplicaDocument {
         node: u32,
-        /// Whether it keeps up with the leader.
+        /// Whether the replica keeps up with the leader.
         in_sync: bool,
-        /// Records that it lacks on stable storage; null where that is not known.
+        /// Records that the replica lacks on stable storage; null if unknown.
         lag: Option<i64>,
     }
 
-    /// A topic that is gone.
+    /// A deleted topic.
     struct DeletedDocument {
         name: String,
         id: String,
     }
 }
 
-/// What an acknowledgement means.
+/// Describes what an acknowledgement guarantees for the topic.
 pub fn durability(topic: &TopicDescription) -> String {
     settings(topic).durability(topic.replication_factor > 1)
 }
@@ -126,7 +125,7 @@ impl TopicsDocument {
         Self { topics: topics.iter().map(line).collect() }
     }
 
-    /// The same with what they take.
+    /// Adds the topics' sizes on disk.
     #[must_use]
     pub fn with_sizes(mut self, sizes: &[TopicSize]) -> Self {
         let sizes: BTreeMap<String, u64> =
@@ -173,14 +172,14 @@ impl TopicDocument {
         }
     }
 
-    /// The same with what it takes.
+    /// Adds the topic's size on disk.
     #[must_use]
     pub fn with_size(self, sizes: &[TopicSize]) -> Self {
         let size = sizes.iter().find(|size| size.id.to_string() == self.id);
         Self { bytes_on_disk: Some(size.map_or(0, |size| size.bytes)), ..self }
     }
 
-    /// The same with what the leaders of its partitions say.
+    /// Adds the replica states that the partitions' leaders reported.
     #[must_use]
     pub fn with_replicas(mut self, replicas: &TopicReplicas) -> Self {
         for partition in &replicas.partitions {
@@ -198,14 +197,14 @@ impl TopicDocument {
         self
     }
 
-    /// One line for each setting whose effect differs from Kafka's.
+    /// Returns one line for each setting whose effect differs from Kafka's.
     pub fn difference_lines(&self) -> impl Iterator<Item = String> {
         let line =
             |(key, value): (&String, &String)| Some(format!("{key}={value}: {}", self.differences.get(key)?));
         self.configs.iter().filter_map(line)
     }
 
-    /// The answer to a change, for which nobody asks the partitions.
+    /// Returns the response to a change, for which the partitions are not queried.
     pub fn without_offsets(topic: &TopicDescription) -> Self {
         Self::new(topic, &Ends::new())
     }

@@ -1,13 +1,13 @@
-//! Transactional ids, and their transactions.
+//! JSON documents for transactional ids and their transactions.
 
 use ringmain_client::TransactionDescription;
 
 use super::answers;
 use crate::consumers::age;
 
-/// A transaction that holds readers back for longer is a problem.
+/// A transaction that blocks readers for longer is reported as a problem.
 const OPEN_MS_MAX: u64 = 60_000;
-/// So many partitions are named in the words of a problem.
+/// Maximum number of partitions named in a problem's description.
 const PARTITIONS_NAMED_MAX: usize = 8;
 
 answers! {
@@ -19,17 +19,17 @@ answers! {
     /// A transactional id, and its last transaction.
     struct TransactionDocument {
         transactional_id: String,
-        /// As Kafka names it.
+        /// The state, by Kafka's name.
         state: String,
         producer_id: i64,
         producer_epoch: i32,
         /// A transaction that is open for longer is aborted.
         timeout_ms: u32,
-        /// When the last one began, if one has.
+        /// When the last transaction began, if any.
         started_ms: Option<i64>,
-        /// For how long it has held readers back, if it still does.
+        /// How long the transaction has blocked readers, if it still does.
         open_ms: Option<u64>,
-        /// Where it has yet to end.
+        /// The partitions in which the transaction has not ended yet.
         partitions: Vec<TransactionPartitionDocument>,
     }
 
@@ -66,12 +66,12 @@ impl TransactionDocument {
         }
     }
 
-    /// For how long it has held readers back, in words.
+    /// Returns how long the transaction has blocked readers, as text.
     pub fn open_for(&self) -> Option<String> {
         self.open_ms.map(|ms| age(i64::try_from(ms).unwrap_or(i64::MAX)))
     }
 
-    /// Its first partitions, and how many more there are.
+    /// Lists the transaction's first partitions, and how many more there are.
     pub fn partition_words(&self, named_max: usize) -> String {
         let named = self.partitions.iter().take(named_max);
         let named: Vec<_> = named.map(|it| format!("{}/{}", it.topic, it.partition)).collect();
@@ -81,7 +81,7 @@ impl TransactionDocument {
         }
     }
 
-    /// What is wrong with it, and what to do.
+    /// Returns the problem with the transaction and its remedy, if any.
     pub(crate) fn problem(&self) -> Option<String> {
         let open_for = self.open_for().filter(|_| self.open_ms > Some(OPEN_MS_MAX))?;
         let Self { transactional_id: id, producer_id, .. } = self;
@@ -102,7 +102,7 @@ impl TransactionDocument {
     }
 }
 
-/// An id, which any client may have chosen, as it can be pasted into a shell.
+/// Makes a client-chosen id safe to paste into a shell.
 fn shell_word(id: &str) -> String {
     if id.starts_with('-') || id.contains(char::is_control) {
         "ID".to_owned()

@@ -1,4 +1,4 @@
-//! Users.
+//! JSON documents for users.
 
 use ringmain_access::users::mechanism_of;
 use ringmain_client::scram::Mechanism;
@@ -15,13 +15,13 @@ answers! {
     /// A user.
     struct UserDocument {
         name: String,
-        /// Whether it may do everything.
+        /// Whether the user may do everything.
         superuser: bool,
-        /// How it can log in: names of SASL mechanisms.
+        /// The SASL mechanisms with which the user can log in.
         logins: Vec<String>,
     }
 
-    /// Users that are gone.
+    /// The deleted users.
     struct DeletedUsersDocument {
         users: Vec<String>,
     }
@@ -30,7 +30,7 @@ answers! {
 impl UsersDocument {
     pub fn new(users: Vec<UserDescription>) -> Self {
         let user = |user: UserDescription| {
-            // Ways that came with a later release have no name here.
+            // Mechanisms from a later release have no name here and are omitted.
             let logins = user.logins.iter().filter_map(|login| mechanism_of(login.mechanism));
             UserDocument::new(user.name, user.is_super, logins)
         };

@@ -24,23 +24,23 @@ Example:
     --target ringmain=ringmain://127.0.0.1:7092 \\
     --target kafka='kafka://127.0.0.1:9092?flush.messages=1'
 
-Three nodes of a cluster each, with three copies of every record:
+Three nodes of a cluster each, with three replicas of every record:
   ringmain bench compare --replicas 3 --partitions 6 \\
     --target ringmain=127.0.0.1:7092,127.0.0.1:7093,127.0.0.1:7094 \\
     --target kafka=kafka://127.0.0.1:9092,127.0.0.1:9093,127.0.0.1:9094
 
 Targets take turns, round by round. While one is measured, the processes of the others stand still (SIGSTOP); all go on at \
-the end. The bare durable echo, a ring for each copy that receives, writes synced and answers, takes part as this host's limit.")]
+the end. The bare durable echo, an event loop for each replica that receives, syncs and responds, takes part as this host's limit.")]
 pub(in crate::cli) struct CompareArguments {
     #[command(flatten)]
     load: LoadArguments,
-    /// Who is compared, each with a name of its own; the nodes of a cluster have commas between them.
+    /// The targets to compare, each with a unique name; separate the nodes of a cluster with commas.
     #[arg(long, value_name = "NAME=URL", required = true, value_parser = parse_contender)]
     target: Vec<Contender>,
-    /// The processes of a target [default: whoever listens there].
+    /// The processes of a target [default: those listening at its address].
     #[arg(long, value_name = "NAME=PID", value_parser = parse_pid)]
     pid: Vec<(String, u32)>,
-    /// How often each is measured.
+    /// How often each target is measured.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(3..))]
     rounds: u32,
     #[command(flatten)]
@@ -53,7 +53,7 @@ pub(in crate::cli) struct CompareArguments {
     /// Leave the bare durable echo out.
     #[arg(long)]
     no_limit: bool,
-    /// Without consumers: read everything back at the end of each slot and look for what was acknowledged.
+    /// Without consumers: read everything back at the end of each slot and check that all acknowledged records are there.
     #[arg(long)]
     verify: bool,
 }
@@ -71,21 +71,21 @@ pub(in crate::cli) struct PairArguments {
     warming: WarmingArguments,
     #[command(flatten)]
     echo: EchoArguments,
-    /// Without consumers: read everything back at the end of each slot and look for what was acknowledged.
+    /// Without consumers: read everything back at the end of each slot and check that all acknowledged records are there.
     #[arg(long)]
     verify: bool,
 }
 
 #[derive(Debug, Args)]
 struct WarmingArguments {
-    /// Before the first round each target runs until two runs in a row agree, so often at most; 0 for not at all.
+    /// Maximum warm-up runs per target before the first round; warm-up ends when two runs in a row agree. 0 disables it.
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(..=1_000))]
     warm_up_runs: u32,
 }
 
 #[derive(Debug, Args)]
 struct EchoArguments {
-    /// How long the echo looks for work before it sleeps, in microseconds: as the broker [default: it sleeps at once].
+    /// How long the echo polls for work before it sleeps, in microseconds, like the broker [default: it sleeps at once].
     #[arg(long, value_name = "MICROS")]
     spin: Option<u64>,
 }
@@ -97,7 +97,7 @@ impl EchoArguments {
 }
 
 impl CompareArguments {
-    /// What is to be compared.
+    /// Returns the options of the comparison.
     pub(super) fn options(self) -> Result<CompareOptions, Failure> {
         let scenario = self.load.scenario()?;
         let mut contenders = self.target;
@@ -163,7 +163,7 @@ fn run_options(options: &CompareOptions, format: Format) -> Result<(), Failure> 
     judge(comparison.slots.iter(), limit, options.verify, failure, &stop)
 }
 
-/// Whether what was measured is worth anything, and all of it. The `limit` keeps nothing that could be read back.
+/// Checks that the measurements are valid and complete. The `limit` target stores nothing that could be read back.
 pub(super) fn judge<'a>(
     slots: impl Iterator<Item = &'a Slot> + Clone,
     limit: Option<&str>,
@@ -200,7 +200,7 @@ fn parse_pid(text: &str) -> Result<(String, u32), String> {
     parts.ok_or_else(|| "expected NAME=PID".to_owned())
 }
 
-/// One line that says who is measured, and how it goes.
+/// A progress line that shows the current target and its figures.
 pub(super) struct Display {
     progress: Progress,
     slot: String,

@@ -34,7 +34,7 @@ pub(in crate::cli) struct FlashSaleArguments {
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct SaleArguments {
-    /// Orders a second.
+    /// Orders per second.
     #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = within(100..=10_000_000_u32))]
     pub(in crate::cli) rate: u32,
     /// How long each step is measured, in seconds or with a unit.
@@ -47,7 +47,7 @@ fn parse_step(text: &str) -> Result<Duration, String> {
     Some(parse_duration(text)?).filter(is_sensible).ok_or_else(|| "expected 100ms to 1h".to_owned())
 }
 
-/// One line of the result. Latencies count from when a record was due.
+/// One row of the result. Latencies are measured from when a record was due.
 #[derive(Debug, Serialize)]
 struct Row {
     step: Step,
@@ -55,7 +55,7 @@ struct Row {
     acknowledged_p99_us: Option<f64>,
     consumed_per_second: Option<f64>,
     consumed_p99_us: Option<f64>,
-    /// Acknowledged and not found.
+    /// Records that were acknowledged but not found.
     lost_records: Option<u64>,
     others_p50_us: Option<f64>,
     others_p99_us: Option<f64>,
@@ -67,7 +67,7 @@ struct Row {
 struct Document {
     offered_per_second: f64,
     seconds: f64,
-    /// What an acknowledgement means.
+    /// What an acknowledgement guarantees.
     acknowledged: String,
     steps: Vec<Row>,
 }
@@ -80,14 +80,14 @@ pub(super) fn run(arguments: &FlashSaleArguments, format: Format) -> Result<(), 
     run_steps(&sale, &stopped_by_signals(format)?, format, &mut |_, _| {}, &mut |_| Ok(()))
 }
 
-/// What Ctrl-C asks to stop from now on.
+/// Returns a stop flag that Ctrl-C sets from now on.
 pub(in crate::cli) fn stopped_by_signals(format: Format) -> Result<Stop, Failure> {
     let stop = Stop::default();
     stop_when_interrupted(&stop, format)?;
     Ok(stop)
 }
 
-/// Measures all steps, and prints them side by side. `during` hears of each once a second, `after` when it is over.
+/// Measures all steps and prints them side by side. `during` is called once a second in each step, `after` at its end.
 pub(in crate::cli) fn run_steps(
     sale: &FlashSale,
     stop: &Stop,

@@ -1,4 +1,4 @@
-//! A scenario from a file, from flags, or from both: a flag goes before the file.
+//! Builds a scenario from a file, from flags, or from both. Flags override the file.
 
 use std::fs;
 use std::path::PathBuf;
@@ -24,17 +24,16 @@ pub(super) struct LoadArguments {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Load")]
 pub(super) struct LoadFlags {
-    /// Records a second on a schedule that no slow answer moves (open loop) [default: as soon as the request before is
-    /// answered].
+    /// Records per second, on a schedule that slow responses do not delay (open loop) [default: as soon as the previous request completes].
     #[arg(long, value_name = "N")]
     rate: Option<f64>,
     /// Space the records of the schedule like those of many independent users, not evenly.
     #[arg(long, requires = "rate")]
     poisson: bool,
-    /// Send as much as the target takes (maximum throughput).
+    /// Send as much as the target accepts (maximum throughput).
     #[arg(long, conflicts_with_all = ["rate", "in_flight"])]
     saturate: bool,
-    /// Requests that each producer may have without an answer [default: 1, and 4096 with --rate].
+    /// Maximum outstanding requests per producer [default: 1, and 4096 with --rate].
     #[arg(long, value_name = "N")]
     in_flight: Option<u32>,
     /// Length of the values: 1024, a range as 100-2000, or weights as 100:9,10000:1 [default: 1024].
@@ -43,29 +42,28 @@ pub(super) struct LoadFlags {
     /// Keys of the records: none, uniform:COUNT, zipf:COUNT[:EXPONENT], hot, item (hot, as text) or salted-item [default: none].
     #[arg(long, value_name = "KEYS")]
     keys: Option<Keys>,
-    /// Records of one request; with --rate, at most [default: 1].
+    /// Records per request; a maximum with --rate [default: 1].
     #[arg(long, value_name = "N")]
     batch_records: Option<u32>,
-    /// How long a record of a schedule waits for others to share its request, such as 5ms [default: 0].
+    /// How long a scheduled record waits for others to share its request, such as 5ms [default: 0].
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     linger: Option<Duration>,
     /// Compression of the batches: none, gzip, snappy, lz4 or zstd [default: none].
     #[arg(long, short = 'z', value_name = "CODEC")]
     compression: Option<Codec>,
-    /// Give every record a header traceparent, and mark so many in a hundred as sampled; Ringmain and Kafka only [default: no
-    /// headers].
+    /// Give every record a traceparent header, and mark this percentage as sampled; Ringmain and Kafka only [default: no headers].
     #[arg(long, value_name = "PERCENT")]
     sampled_percent: Option<f64>,
-    /// Which acknowledgement is waited for, 1 or all; ?acks= in a target's URL wins over it [default: all].
+    /// The acknowledgement to wait for, 1 or all; ?acks= in a target's URL overrides it [default: all].
     #[arg(long, value_name = "ACKS")]
     acks: Option<Acks>,
-    /// Topics of the run's own, deleted at its end [default: 1].
+    /// Topics created for the run and deleted at its end [default: 1].
     #[arg(long, value_name = "N")]
     topics: Option<u32>,
     /// Partitions of each topic [default: 1].
     #[arg(long, value_name = "N")]
     partitions: Option<u32>,
-    /// Copies of each record, on as many nodes of a cluster [default: as many as the broker keeps by itself].
+    /// The replication factor [default: the broker's].
     #[arg(long, value_name = "N")]
     replicas: Option<u16>,
     /// Producers, each with connections of its own [default: 1].
@@ -74,13 +72,13 @@ pub(super) struct LoadFlags {
     /// Consumers that share the partitions between them [default: 0].
     #[arg(long, value_name = "N")]
     consumers: Option<u32>,
-    /// Records a second that each consumer works off before it asks for more [default: as many as come].
+    /// Records per second that each consumer processes before it fetches more [default: unlimited].
     #[arg(long, value_name = "N")]
     consumer_rate: Option<f64>,
-    /// Sets of so many consumers: each set reads everything [default: 1].
+    /// Number of consumer sets; each set reads everything [default: 1].
     #[arg(long, value_name = "N", requires = "consumers")]
     fan_out: Option<u32>,
-    /// Consumers that begin at the start in the middle of the run, beside live traffic [default: 0].
+    /// Consumers that read from the beginning, starting in the middle of the run, beside live traffic [default: 0].
     #[arg(long, value_name = "N")]
     catch_up_readers: Option<u32>,
     /// Connections that are opened and not used [default: 0].
@@ -89,19 +87,19 @@ pub(super) struct LoadFlags {
     /// How long to measure, in seconds or with a unit [default: 10].
     #[arg(long, value_name = "SECONDS", value_parser = parse_duration)]
     duration: Option<Duration>,
-    /// How long to run before that [default: 2].
+    /// How long to warm up before measuring [default: 2].
     #[arg(long, value_name = "SECONDS", value_parser = parse_duration)]
     warm_up: Option<Duration>,
-    /// Seed of sizes, keys and random arrivals: the same one gives the same [default: 1].
+    /// Seed of sizes, keys and random arrivals, for a repeatable load [default: 1].
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
 }
 
 impl LoadArguments {
-    /// What is to be done.
+    /// Returns the scenario to run.
     ///
     /// # Errors
-    /// A file that cannot be read, a scenario that makes no sense.
+    /// Returns an error if the file is unreadable or the scenario is invalid.
     pub(super) fn scenario(&self) -> Result<Scenario, Failure> {
         let scenario = match &self.file {
             None => Scenario::default(),
@@ -120,14 +118,14 @@ impl LoadArguments {
 }
 
 impl LoadFlags {
-    /// `scenario` with what the flags say.
+    /// Returns `scenario` with the flags applied.
     pub(super) fn over(&self, mut scenario: Scenario) -> Scenario {
         fn set<T: Clone>(place: &mut T, given: &Option<T>) {
             if let Some(given) = given {
                 place.clone_from(given);
             }
         }
-        // Another pace replaces the file's.
+        // A rate flag replaces the file's pacing.
         if self.rate.is_some() {
             (scenario.rate, scenario.saturate) = (self.rate, false);
         }

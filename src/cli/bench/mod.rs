@@ -30,24 +30,24 @@ use self::report::ReportArguments;
 use self::run::RunArguments;
 use self::sweep::SweepArguments;
 
-/// What a second Ctrl-C ends with: 128 and the number of the signal.
+/// The exit code after a second Ctrl-C: 128 plus the signal number.
 const EXIT_INTERRUPTED: i32 = 130;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum BenchVerb {
-    /// What this host could do at best: a bare durable echo, and disk, loopback and memory behind it. Under 30 s.
+    /// Measure this host's limit: a bare durable echo, and the disk, loopback and memory behind it. Under 30 s.
     Limit(LimitArguments),
     /// Put a load on a broker.
     Run(RunArguments),
-    /// The same load on several brokers in turns, and their ratios round by round.
+    /// Run one load on several brokers in turn, and show their ratios round by round.
     Compare(CompareArguments),
-    /// The bare durable echo and one broker in turns: `compare` with one target.
+    /// Run the bare durable echo and one broker in turn: `compare` with one target.
     Pair(PairArguments),
-    /// The same comparison along one key of the load: how cost grows.
+    /// Repeat a comparison while varying one key of the load, to show how cost grows.
     Sweep(SweepArguments),
-    /// One key for all orders, and then each remedy, side by side.
+    /// Send all orders with one key, then apply each remedy, and show the results side by side.
     FlashSale(FlashSaleArguments),
-    /// Results as a page with charts.
+    /// Render results as a page with charts.
     Report(ReportArguments),
 }
 
@@ -58,9 +58,9 @@ pub(super) struct LimitArguments {
     dir: PathBuf,
 }
 
-/// Runs one of them.
+/// Runs a `bench` subcommand.
 pub(super) fn run(verb: BenchVerb, format: Format) -> Result<(), Failure> {
-    // Thousands of connections are a usual load, and the durable echo has both ends of each.
+    // Loads often have thousands of connections, and the durable echo holds both ends of each.
     raise_limit();
     match verb {
         BenchVerb::Limit(LimitArguments { dir }) => {
@@ -78,8 +78,8 @@ pub(super) fn run(verb: BenchVerb, format: Format) -> Result<(), Failure> {
     }
 }
 
-/// Ctrl-C, SIGTERM and a closed terminal end the run in order: its topics are deleted, its figures are printed. A second one
-/// ends it at once, and says which topics that leaves.
+/// Makes Ctrl-C, SIGTERM and a closed terminal end the run gracefully: its topics are deleted and its figures printed. A second signal
+/// exits immediately and lists the topics left behind.
 fn stop_when_interrupted(stop: &Stop, format: Format) -> Result<(), Failure> {
     check_descriptors()?;
     let refused = |error: io::Error| Failure::failed("environment", format!("cannot catch signals: {error}"));
@@ -101,7 +101,7 @@ fn stop_when_interrupted(stop: &Stop, format: Format) -> Result<(), Failure> {
         }
         std::process::exit(EXIT_INTERRUPTED);
     };
-    // It ends with the process.
+    // The thread ends with the process.
     std::thread::Builder::new().name("ringmain-signals".to_owned()).spawn(waiting).map_err(refused)?;
     Ok(())
 }
@@ -139,13 +139,13 @@ fn limit_failure(error: &LimitError) -> Failure {
     }
 }
 
-/// Shows what is being measured.
+/// Runs `measure` with a progress line that shows the current step.
 fn with_progress<T>(measure: impl FnOnce(&mut dyn FnMut(Step)) -> T) -> T {
     let progress = Progress::new(true);
     measure(&mut |Step { step, number, steps }| progress.show(&format!("[{number}/{steps}] {step}")))
 }
 
-/// A run on one line.
+/// Describes a run's progress on one line.
 fn describe_pulse(pulse: &Pulse) -> String {
     let latency = |figure: Option<f64>| figure.map_or("-".to_owned(), |figure| format!("{figure:.0}"));
     format!(
@@ -158,7 +158,7 @@ fn describe_pulse(pulse: &Pulse) -> String {
     )
 }
 
-/// What was typed, as a shell takes it.
+/// Returns the command line, quoted for a shell.
 fn command_line() -> String {
     let words = std::env::args().skip(1).map(|word| {
         let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:=,@%+".contains(letter);

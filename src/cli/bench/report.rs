@@ -28,10 +28,10 @@ pub(in crate::cli) struct ReportArguments {
     /// The page to write.
     #[arg(long, value_name = "FILE", default_value = "report.html")]
     output: PathBuf,
-    /// Also write each chart into that directory, as SVG.
+    /// Also write each chart into this directory, as SVG.
     #[arg(long, value_name = "DIR")]
     svg: Option<PathBuf>,
-    /// Also write the latencies of each run into that directory, as logs that HdrHistogram's tools read.
+    /// Also write the latencies of each run into this directory, as logs that HdrHistogram's tools read.
     #[arg(long, value_name = "DIR")]
     hlog: Option<PathBuf>,
 }
@@ -85,7 +85,7 @@ fn write(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
         .map_err(|error| Failure::failed("cannot_write", format!("cannot write {}: {error}", path.display())))
 }
 
-/// A target's name as part of a file's.
+/// Converts a target's name for use in a file name.
 fn file_name(target: &str) -> String {
     target.chars().map(|letter| if letter.is_alphanumeric() { letter } else { '-' }).collect()
 }

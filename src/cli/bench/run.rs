@@ -35,14 +35,14 @@ pub(in crate::cli) struct RunArguments {
     load: LoadArguments,
     #[command(flatten)]
     target: TargetArguments,
-    /// Without consumers: read everything back at the end and look for what was acknowledged.
+    /// Without consumers: read everything back at the end and check that all acknowledged records are there.
     #[arg(long)]
     verify: bool,
-    /// Ask the broker how long requests spend in each of its stages meanwhile; of all its clients, and only ringmain://
-    /// knows.
+    /// Report how long requests spend in each broker stage during the run; covers all of the broker's clients, and works only with
+    /// ringmain://.
     #[arg(long)]
     stages: bool,
-    /// Also write the result into that directory, as JSON, and its latencies as a log that HdrHistogram's tools read.
+    /// Also write the result into this directory, as JSON, and its latencies as a log that HdrHistogram's tools read.
     #[arg(long, value_name = "DIR")]
     save: Option<PathBuf>,
 }
@@ -50,8 +50,8 @@ pub(in crate::cli) struct RunArguments {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Target")]
 pub(super) struct TargetArguments {
-    /// What is measured: ringmain, kafka, nats or redis://HOST:PORT, HOST:PORT, or null: for the generator itself; ?acks= and
-    /// topic settings such as ?flush.messages=1000 may follow. Nodes of a cluster have commas between them.
+    /// The target: ringmain, kafka, nats or redis://HOST:PORT, HOST:PORT, or null: for the generator itself; ?acks= and topic settings such
+    /// as ?flush.messages=1000 may follow. Separate the nodes of a cluster with commas.
     #[arg(
         long,
         visible_alias = "broker",
@@ -60,10 +60,10 @@ pub(super) struct TargetArguments {
         default_value = "ringmain://127.0.0.1:7092"
     )]
     target: String,
-    /// Its process IDs, to report what they use [default: whoever listens there].
+    /// The target's process IDs, to report their resource usage [default: those listening at its address].
     #[arg(long, value_name = "PID")]
     pid: Vec<u32>,
-    /// A directory on the disk that it uses.
+    /// A directory on the disk that the target uses.
     #[arg(long, value_name = "DIR", default_value = ".")]
     pub(super) dir: PathBuf,
     #[command(flatten)]
@@ -73,11 +73,11 @@ pub(super) struct TargetArguments {
 }
 
 impl TargetArguments {
-    /// The target, and the name that it goes by.
+    /// Returns the target's name and URL.
     pub(super) fn name_and_url(&self) -> Result<(String, String), Failure> {
         let parsed = self.target.parse::<TargetUrl>();
         let mut url = parsed.map_err(|error| measure_failure(&MeasureError::Target(error)))?;
-        // The generator itself has no connection that anybody could listen to.
+        // The null target has no connection to protect.
         if url.scheme() != "null" {
             url.add_parameters(self.tls.parameters());
             url.add_parameters(self.login.parameters()?);
@@ -90,7 +90,7 @@ impl TargetArguments {
     }
 }
 
-/// A process that is there: of others all figures would be zeros.
+/// Checks that a process exists. All figures of a missing one would be zero.
 pub(super) fn existing(pid: u32) -> Result<u32, Failure> {
     if Path::new("/proc").join(pid.to_string()).exists() {
         return Ok(pid);
@@ -131,7 +131,7 @@ fn measure_with_progress(measurement: &Measurement, stop: &Stop) -> Result<Run, 
     measure(&mut *target, measurement, stop, Some(&mut show))
 }
 
-/// Files of their own for each run, which no other is written over.
+/// Saves a run under unique file names, so that no other run is overwritten.
 fn save(document: &Document, run: &Run, directory: &Path) -> Result<(), Failure> {
     let cannot_save = |words: String| Failure::failed("cannot_save", words);
     let json = serde_json::to_vec(document).expect("documents have text for keys");
@@ -144,7 +144,7 @@ fn save(document: &Document, run: &Run, directory: &Path) -> Result<(), Failure>
     Ok(())
 }
 
-/// Whether what was measured is worth anything.
+/// Checks that the run is valid and complete.
 fn judge(run: &Run, verify: bool) -> Result<(), Failure> {
     check_run(run, verify)?;
     if run.interrupted {
@@ -154,14 +154,14 @@ fn judge(run: &Run, verify: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Whether it was acknowledged and kept; `verify`: all of it had to be read back.
+/// Checks that records were acknowledged and kept. With `verify`, all of them must have been read back.
 pub(super) fn check_run(run: &Run, verify: bool) -> Result<(), Failure> {
     let requests = &run.requests;
     check_acknowledged(requests.sent, requests.acknowledged, requests.refused)?;
     check_integrity(run.integrity.as_ref(), verify && !run.interrupted)
 }
 
-/// Figures of a run in which nothing was acknowledged are figures of nothing.
+/// Fails if nothing was acknowledged, because the figures would be meaningless.
 fn check_acknowledged(sent: u64, acknowledged: u64, refused: u64) -> Result<(), Failure> {
     if acknowledged > 0 {
         return Ok(());
@@ -171,7 +171,7 @@ fn check_acknowledged(sent: u64, acknowledged: u64, refused: u64) -> Result<(), 
     Err(Failure::failed("nothing_acknowledged", message))
 }
 
-/// Whether what was acknowledged was found; `whole`: all of it had to be looked for.
+/// Checks that the acknowledged records were found. With `whole`, all of them must have been checked.
 fn check_integrity(integrity: Option<&Integrity>, whole: bool) -> Result<(), Failure> {
     if integrity.is_some_and(|integrity| !integrity.holds()) {
         let words = "the records found are not those that were acknowledged; the report says more";

@@ -59,7 +59,7 @@ fn parse_parameter(text: &str) -> Result<Parameter, String> {
     if values.iter().any(|value| !value.is_finite()) {
         return Err(expected());
     }
-    // As flags and files write it.
+    // Accept the spellings of both flags and files.
     let key = match key.trim().replace('-', "_") {
         connections if connections == "connections" => "producers".to_owned(),
         other => other,

@@ -1,21 +1,21 @@
-//! Where a broker listens, and where clients are told to find it, as settings say it.
+//! Parses the settings for a broker's listen and advertised addresses.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 
-/// Where to listen: an address of this host, or a name of it, with a port.
+/// Parses a listen address: an IP address or name of this host, with a port.
 pub(in crate::cli) fn parse_address(text: &str) -> Result<SocketAddr, String> {
     check_address(text)?;
     let found = text.to_socket_addrs().map_err(|error| format!("the name is not found: {error}"))?;
-    // `localhost` is both, and clients try the older kind everywhere.
+    // `localhost` resolves to both families, and all clients try IPv4.
     found.min_by_key(SocketAddr::is_ipv6).ok_or_else(|| "the name has no address".to_owned())
 }
 
-/// The same, or `off` for none. Empty text is none, too: files may say so since nothing listened there.
+/// Parses a listen address, or `off` for none. Empty text also means none, as older files may have it.
 pub(in crate::cli) fn parse_address_or_off(text: &str) -> Result<Option<SocketAddr>, String> {
     if matches!(text, "off" | "") { Ok(None) } else { parse_address(text).map(Some) }
 }
 
-/// Whether it may be an address. Names are looked up where they are used, which may be another host.
+/// Checks the syntax of an address. Names are resolved where they are used, which may be on another host.
 pub(super) fn check_address(text: &str) -> Result<(), String> {
     let is_name = |(host, port): (&str, &str)| {
         !host.is_empty() && !host.contains(':') && parse_host(host).is_ok() && port.parse::<u16>().is_ok()
@@ -27,7 +27,7 @@ pub(super) fn check_address(text: &str) -> Result<(), String> {
     }
 }
 
-/// The same for what may be `off` or empty.
+/// Checks the syntax of an address that may also be `off` or empty.
 pub(super) fn check_address_or_off(text: &str) -> Result<(), String> {
     match text {
         "off" | "" => Ok(()),
@@ -35,7 +35,7 @@ pub(super) fn check_address_or_off(text: &str) -> Result<(), String> {
     }
 }
 
-/// A host's name or address without a port.
+/// Parses a host name or address without a port.
 fn parse_host(text: &str) -> Result<String, String> {
     let is_address = text.parse::<std::net::IpAddr>().is_ok();
     let is_name = !text.is_empty()
@@ -49,8 +49,7 @@ fn parse_host(text: &str) -> Result<String, String> {
     }
 }
 
-/// Where clients are told to connect: a host, and a port if that is another than the one that is listened on. Nothing where
-/// nobody says.
+/// Parses an advertised address: a host, and a port if it differs from the listening port. Returns `None` for empty text.
 pub(in crate::cli) fn parse_advertised(text: &str) -> Result<Option<(String, Option<u16>)>, String> {
     if text.is_empty() {
         return Ok(None);

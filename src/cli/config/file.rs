@@ -1,4 +1,4 @@
-//! A configuration file: TOML, sections of settings, each a string, a number, a truth value or a list of strings.
+//! Reads a configuration file: TOML sections of settings, each a string, a number, a boolean or a list of strings.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use ringmain_commands::failure::Failure;
 use toml::{Table, Value};
 
-/// The file that is read where none is named, if it is there.
+/// The default file, read if it exists and no other is named.
 const PATH_DEFAULT: &str = "/etc/ringmain/ringmain.toml";
 
-/// Settings that are text with commas, for which a file may have a list.
+/// Comma-separated settings, which a file may also give as a list.
 const LISTS: [&str; 3] = ["node.peers", "node.join", "listen.http_names"];
 
-/// What a file says, by name of the setting, as text.
+/// The settings in a file, as text by name.
 #[derive(Debug)]
 pub(in crate::cli) struct File {
     path: PathBuf,
@@ -22,10 +22,10 @@ pub(in crate::cli) struct File {
 }
 
 impl File {
-    /// The file that was `named`, or the one in the usual place if there is one.
+    /// Reads the `named` file, or the default file if it exists.
     ///
     /// # Errors
-    /// When it cannot be read, or is no configuration.
+    /// Returns an error if the file is unreadable or invalid.
     pub(in crate::cli) fn find(named: Option<&Path>) -> Result<Option<Self>, Failure> {
         let path = named.unwrap_or(Path::new(PATH_DEFAULT));
         match fs::read(path) {
@@ -38,10 +38,10 @@ impl File {
         }
     }
 
-    /// What `text` says, which stands in the file at `path`.
+    /// Parses `text`, the contents of the file at `path`.
     ///
     /// # Errors
-    /// When it is no TOML, or has something else than sections of simple settings.
+    /// Returns an error if the text is not TOML, or has anything but sections of simple settings.
     pub(in crate::cli) fn parse(path: &Path, text: &str) -> Result<Self, Failure> {
         let invalid =
             |words: String| Failure::failed("config_invalid", format!("{}: {words}", path.display()));
@@ -81,24 +81,24 @@ impl File {
         Ok(Self { path: path.to_owned(), settings })
     }
 
-    /// Where it lies.
+    /// Returns the file's path.
     pub(in crate::cli) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// What it says, by name.
+    /// Returns the file's settings by name.
     pub(in crate::cli) fn settings(&self) -> &BTreeMap<String, String> {
         &self.settings
     }
 }
 
-/// A list of text as flags have it; none where something else is in it.
+/// Joins a list of strings with commas, as in flags. Returns `None` if an entry is not a string.
 fn joined(entries: &[Value]) -> Option<String> {
     let entries: Option<Vec<&str>> = entries.iter().map(Value::as_str).collect();
     entries.map(|entries| entries.join(","))
 }
 
-/// The text of a file, without the mark that some editors put in front of it.
+/// Decodes a file as UTF-8, without the byte order mark that some editors add.
 fn text_of(path: &Path, bytes: Vec<u8>) -> Result<String, Failure> {
     let text = String::from_utf8(bytes).map_err(|error| {
         let place = error.utf8_error().valid_up_to();

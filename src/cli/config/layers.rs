@@ -1,4 +1,4 @@
-//! Where the settings of a broker come from: a flag, else a variable of the environment, else the file, else the default.
+//! Resolves a broker's settings by precedence: flag, environment variable, file, default.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -9,11 +9,11 @@ use ringmain_commands::suggest::nearest;
 use super::file::File;
 use super::keys::{KEYS, Key, find};
 
-/// Variables begin with this; those with two underscores behind it are settings.
+/// The prefix of environment variables. Those that also contain a double underscore are settings.
 const PREFIX: &str = "RINGMAIN_";
 const SEPARATOR: &str = "__";
 
-/// Who said what a setting is.
+/// The source of a setting's value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::cli) enum Origin {
     /// The command line.
@@ -22,21 +22,21 @@ pub(in crate::cli) enum Origin {
     Environment,
     /// A configuration file.
     File(PathBuf),
-    /// Nobody.
+    /// The built-in default.
     Default,
 }
 
-/// The value of every setting, as text that was found to be one.
+/// The value of every setting, as validated text.
 #[derive(Debug)]
 pub(in crate::cli) struct Values {
     values: BTreeMap<&'static str, (String, Origin)>,
 }
 
 impl Values {
-    /// Puts the layers together: `flags` by name of the setting, `variables` of the environment, and what the file holds.
+    /// Merges the layers: `flags` by setting name, the environment's `variables`, and the file.
     ///
     /// # Errors
-    /// The first setting that does not exist or cannot be what it is said to be, and who said it.
+    /// Returns the first unknown or invalid setting, with its origin.
     pub(in crate::cli) fn resolve(
         flags: &BTreeMap<&'static str, String>,
         variables: impl Iterator<Item = (String, String)>,
@@ -46,7 +46,7 @@ impl Values {
         problems.into_iter().next().map_or(Ok(values), Err)
     }
 
-    /// The same without stopping at what is wrong, which is left out.
+    /// Merges the layers without stopping at errors. Invalid settings are skipped and returned as problems.
     pub(in crate::cli) fn gather(
         flags: &BTreeMap<&'static str, String>,
         variables: impl Iterator<Item = (String, String)>,
@@ -83,7 +83,7 @@ impl Values {
         (Self { values }, problems)
     }
 
-    /// Each with its value and where that comes from.
+    /// Iterates over all settings with their values and origins.
     pub(in crate::cli) fn iter(&self) -> impl Iterator<Item = (&'static Key, &str, &Origin)> {
         KEYS.iter().map(|key| {
             let (text, origin) = &self.values[key.name];
@@ -91,10 +91,10 @@ impl Values {
         })
     }
 
-    /// A setting, read with the function that knows how.
+    /// Parses a setting with `parse`.
     ///
     /// # Errors
-    /// When it is something else; only a flag's own check can have let that pass.
+    /// Returns an error if the value is invalid, which only a flag's own check can have let through.
     pub(in crate::cli) fn get<T>(
         &self,
         name: &str,
@@ -104,17 +104,17 @@ impl Values {
         parse(text).map_err(|problem| Failure::usage(format!("{} {text}: {problem}", self.spoken(name))))
     }
 
-    /// The text of a setting that may be empty, where it is not.
+    /// Returns the text of a setting, or `None` if it is empty.
     pub(in crate::cli) fn text(&self, name: &str) -> Option<&str> {
         Some(self.values[name].0.as_str()).filter(|text| !text.is_empty())
     }
 
-    /// Whether somebody has set it.
+    /// Returns whether the setting was set explicitly.
     pub(in crate::cli) fn is_set(&self, name: &str) -> bool {
         self.values[name].1 != Origin::Default
     }
 
-    /// What whoever set it calls it.
+    /// Returns the setting's name as it is spelled at its origin.
     pub(in crate::cli) fn spoken(&self, name: &str) -> String {
         let key = find(name).expect("only settings that there are have values");
         match &self.values[name].1 {
@@ -130,8 +130,8 @@ fn in_file(name: &str, path: &Path) -> String {
     format!("{name} in {}", path.display())
 }
 
-/// The setting of that name, if it may be what `text` says; `called` is what it is called where it was said, and `spell` how
-/// others are called there.
+/// Returns the setting `name` if `text` is a valid value. `called` is its name at its origin, and `spell` gives other settings' names
+/// there.
 fn checked(
     name: &str,
     text: &str,
@@ -152,15 +152,15 @@ fn checked(
     Ok(key)
 }
 
-/// What is `called` that is no setting.
+/// Returns the error for the unknown setting `called`.
 fn unknown(called: &str) -> Failure {
     Failure::failed("config_invalid", format!("{called}: there is no such setting"))
 }
 
-/// What is wrong with a variable without a separator that would be a setting with other underscores or with a section.
-/// Others are left alone: `RINGMAIN_BROKER` is for clients, and container platforms set `RINGMAIN_SERVICE_HOST` and such.
+/// Returns an error for a variable without a separator that would be a setting with other underscores or with a section. Others are
+/// ignored: `RINGMAIN_BROKER` is for clients, and container platforms set `RINGMAIN_SERVICE_HOST` and such.
 fn misspelt(variable: &str) -> Option<Failure> {
-    // The authority that clients trust, not `traces.ca`.
+    // This is the authority that clients trust, not `traces.ca`.
     if variable == "RINGMAIN_CA" {
         return None;
     }
@@ -173,7 +173,7 @@ fn misspelt(variable: &str) -> Option<Failure> {
     Some(unknown(variable).hint(format!("did you mean {}?", meant.variable())))
 }
 
-/// The setting that a variable stands for, if it is one of a setting.
+/// Returns the name of the setting that a variable stands for, if any.
 fn name_of(variable: &str) -> Option<String> {
     let rest = variable.strip_prefix(PREFIX)?;
     let (section, name) = rest.split_once(SEPARATOR)?;

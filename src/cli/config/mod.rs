@@ -1,4 +1,4 @@
-//! `ringmain config …`: what a broker started here would be started with, and whether that makes sense.
+//! `ringmain config …`: shows and validates the settings that a broker started here would use.
 
 pub(super) mod addresses;
 mod file;
@@ -25,9 +25,9 @@ use super::serve;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ConfigVerb {
-    /// Print every setting as the next start of `serve` would take it, as a configuration file.
+    /// Print every setting as the next start of `serve` would use it, as a configuration file.
     Print(PrintArguments),
-    /// Say what is wrong with a configuration file and the environment.
+    /// Check a configuration file and the environment for errors.
     Lint(LintArguments),
 }
 
@@ -41,7 +41,7 @@ Examples:
 A flag of serve wins over a variable RINGMAIN_SECTION__NAME, that over the file, and that over the default.
 A broker that runs keeps the settings that it was started with.")]
 pub(super) struct PrintArguments {
-    /// Where each value comes from, with unit and default.
+    /// Show where each value comes from, with its unit and default.
     #[arg(long)]
     origin: bool,
     /// The file to read [default: /etc/ringmain/ringmain.toml if it is there].
@@ -57,7 +57,7 @@ pub(super) struct LintArguments {
     file: Option<PathBuf>,
 }
 
-/// Runs one of them.
+/// Runs a `config` subcommand.
 pub(super) fn run(verb: &ConfigVerb, format: Format) -> Result<(), Failure> {
     match verb {
         ConfigVerb::Print(arguments) => print(arguments, format),
@@ -65,10 +65,10 @@ pub(super) fn run(verb: &ConfigVerb, format: Format) -> Result<(), Failure> {
     }
 }
 
-/// What a broker is started with: `flags` by name of the setting, before all else.
+/// Resolves a broker's settings. `flags`, keyed by setting name, take precedence over everything else.
 ///
 /// # Errors
-/// What is wrong, and who said it.
+/// Returns the first invalid setting and its origin.
 pub(super) fn resolve(
     flags: &BTreeMap<&'static str, String>,
     config: Option<&Path>,
@@ -76,7 +76,7 @@ pub(super) fn resolve(
     Values::resolve(flags, variables(), File::find(config)?.as_ref())
 }
 
-/// What can be used of the file and the environment, and how many problems they have.
+/// Returns the valid settings from the file and the environment, and the number of problems in them.
 pub(super) fn usable(config: Option<&Path>) -> (Values, usize) {
     let file = File::find(config);
     let found = file.as_ref().ok().and_then(Option::as_ref);
@@ -84,7 +84,7 @@ pub(super) fn usable(config: Option<&Path>) -> (Values, usize) {
     (values, problems.len() + usize::from(file.is_err()))
 }
 
-/// The environment. A setting that is no text is there, too, with marks in the place of what is none, and refused.
+/// Returns the environment variables. A value that is not UTF-8 gets replacement characters, and is rejected later.
 fn variables() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os()
         .filter_map(|(name, text)| Some((name.into_string().ok()?, text.to_string_lossy().into_owned())))
@@ -106,7 +106,7 @@ fn lint(arguments: &LintArguments, format: Format) -> Result<(), Failure> {
     let file = File::find(arguments.file.as_deref())?;
     let (values, mut problems) = Values::gather(&BTreeMap::new(), variables(), file.as_ref());
     if problems.is_empty() {
-        // What is wrong only together.
+        // Check the combinations of settings.
         problems.extend(serve::check(&values).err());
     }
     let count = problems.len();
@@ -154,7 +154,7 @@ impl<'a> SettingDocument<'a> {
     }
 }
 
-/// Who has said a setting.
+/// Describes the origin of a setting.
 pub(super) fn words(key: &Key, origin: &Origin) -> String {
     match origin {
         Origin::Flag => key.flag.to_owned(),
@@ -179,7 +179,7 @@ fn origins(values: &Values) -> String {
     table.render()
 }
 
-/// A configuration file that says all of it; what is nothing is left out.
+/// Renders all settings as a configuration file, with the empty ones commented out.
 fn toml_text(values: &Values) -> String {
     let mut text = String::new();
     let mut section = "";
@@ -190,7 +190,7 @@ fn toml_text(values: &Values) -> String {
             let _ = writeln!(text, "{gap}[{its}]");
             section = its;
         }
-        // TOML has no zeroes in front of a number.
+        // TOML numbers cannot have leading zeroes.
         let is_number = value.parse::<i64>().is_ok_and(|number| number.to_string() == value);
         let bare = is_number || value.parse::<bool>().is_ok();
         let value = if bare { value.to_owned() } else { toml::Value::from(value).to_string() };

@@ -1,4 +1,4 @@
-//! Nodes, as settings name them: this one by its number, all of a cluster as in `1@broker-1:33092,2@broker-2:33092`.
+//! Parses the settings that name nodes: this node's id, and a cluster's peers as in `1@broker-1:33092,2@broker-2:33092`.
 
 use std::net::SocketAddr;
 
@@ -6,7 +6,7 @@ use ringmain_commands::number::check_node;
 use ringmain_node::peer::{PeerAddress, RPC_PORT_DEFAULT};
 use ringmain_wire::ids::NodeId;
 
-/// A list of nodes, each with the host where it is found, and the port if that is another than 33092.
+/// Parses a list of nodes, each with its host and a port that defaults to 33092.
 pub(in crate::cli) fn parse_peers(text: &str) -> Result<Vec<PeerAddress>, String> {
     let mut peers: Vec<PeerAddress> = Vec::new();
     for entry in text.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
@@ -28,7 +28,7 @@ fn parse_peer(entry: &str) -> Option<PeerAddress> {
     Some(PeerAddress { node, host, port })
 }
 
-/// Nodes to be asked, each by its host, and its port if that is another than 33092.
+/// Parses the nodes to join, each a host with a port that defaults to 33092.
 pub(in crate::cli) fn parse_join(text: &str) -> Result<Vec<(String, u16)>, String> {
     let entries = text.split(',').map(str::trim).filter(|entry| !entry.is_empty());
     let parse = |entry: &str| {
@@ -59,7 +59,7 @@ fn parse_host_and_port(address: &str) -> Option<(String, u16)> {
     (is_host(&host) && port != 0).then_some((host, port))
 }
 
-/// The host of an address, as it stands in front of a port.
+/// Returns the host of an address, in brackets for IPv6.
 fn bracketed(address: &SocketAddr) -> String {
     match address {
         SocketAddr::V4(address) => address.ip().to_string(),

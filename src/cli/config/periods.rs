@@ -1,13 +1,13 @@
-//! Lengths of time that may be off.
+//! Parses periods that can be turned off.
 
 use std::time::Duration;
 
 use ringmain_commands::time::parse_duration;
 
-/// Smallest of them: less would be nothing else.
+/// The minimum period. With a shorter one, the broker would do nothing else.
 const PERIOD_MIN: Duration = Duration::from_secs(60);
 
-/// `off`, or a length of time of a minute or more.
+/// Parses `off`, or a duration of at least a minute.
 pub(in crate::cli) fn parse_period(text: &str) -> Result<Option<Duration>, String> {
     if text == "off" {
         return Ok(None);
@@ -18,7 +18,7 @@ pub(in crate::cli) fn parse_period(text: &str) -> Result<Option<Duration>, Strin
     }
 }
 
-/// The same for logins, which count for ever where that is off. Kafka's setting has 0 for it.
+/// Parses the lifetime of logins, which never expire if it is off. Also accepts 0 for that, like Kafka's setting.
 pub(in crate::cli) fn parse_lifetime(text: &str) -> Result<Option<Duration>, String> {
     if text == "0" { Ok(None) } else { parse_period(text) }
 }

@@ -1,4 +1,4 @@
-//! `debug log`: the groups of a log file with their entries.
+//! `debug log`: prints the commit groups of a log file with their entries.
 
 mod lines;
 
@@ -22,8 +22,8 @@ use self::lines::{EndLine, EntryLine, GroupLine, NextGroup};
 use super::pieces::{PIECE_BYTES_MAX, Pieces};
 use super::report::{Damage, Report, print_to_stdout};
 
-/// What to do about damage.
-const DAMAGED: &str = "at the log's end this may be an unfinished write, which is no damage: with the broker stopped, `ringmain debug verify` \
+/// The hint printed when damage is found.
+const DAMAGED: &str = "at the end of the log this may be an unfinished write, not damage: with the broker stopped, `ringmain debug verify` \
      tells";
 
 #[derive(Debug, Args)]
@@ -33,7 +33,7 @@ pub(in crate::cli) struct LogArguments {
     file: PathBuf,
 }
 
-/// Which file of which log is looked into.
+/// The identity of the log file being inspected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct LogFile {
     generation: Generation,
@@ -42,7 +42,7 @@ struct LogFile {
     salt: LogSalt,
 }
 
-/// Prints every group.
+/// Prints every commit group.
 pub(super) fn run(arguments: &LogArguments, format: Format) -> Result<(), Failure> {
     let path = &arguments.file;
     let mut pieces = Pieces::open(path)?;
@@ -64,20 +64,18 @@ fn parse_name(path: &Path) -> Result<(Generation, LogId, u32), Failure> {
     Err(Failure::failed("not_a_log_file", format!("{} is not a log file", path.display())).hint(hint))
 }
 
-/// The secret of the data directory that a log file lies in: without it no group can be told from a record's bytes.
+/// Reads the secret salt of the data directory that contains the log file. The salt is needed to distinguish group headers from record
+/// bytes.
 fn read_salt(path: &Path) -> Result<LogSalt, Failure> {
     let failed = |message: String| {
         Failure::failed("superblock", message)
-            .hint("a log file is read with the superblock of its data directory: name the file where it lies")
+            .hint("a log file is read with the superblock of its data directory: give the file's path inside that directory")
     };
     let whole = fs::canonicalize(path)
-        .map_err(|error| failed(format!("cannot tell where {} lies: {error}", path.display())))?;
+        .map_err(|error| failed(format!("cannot resolve the path {}: {error}", path.display())))?;
     let logs = whole.parent().filter(|logs| logs.ends_with(LOG_DIRECTORY));
     let Some(data_directory) = logs.and_then(Path::parent) else {
-        return Err(failed(format!(
-            "{} does not lie in {LOG_DIRECTORY}/ of a data directory",
-            path.display()
-        )));
+        return Err(failed(format!("{} is not in {LOG_DIRECTORY}/ of a data directory", path.display())));
     };
     let place = data_directory.join(SUPERBLOCK);
     let unusable =
@@ -93,7 +91,7 @@ fn read_salt(path: &Path) -> Result<LogSalt, Failure> {
     Ok(superblock.log_salt)
 }
 
-/// Prints all groups and the end, and gives the first damage.
+/// Prints all commit groups and the end line. Returns the first damage found.
 fn print(
     pieces: &mut Pieces,
     file: LogFile,
@@ -102,7 +100,7 @@ fn print(
     let mut end = EndLine::default();
     let was_shared = pieces.table()?.is_some();
     let mut damage = None;
-    // The first file begins with the first group; what a later one goes on from stands in the file before it.
+    // The first file starts with the first group. For a later file, the preceding group is in the previous file.
     let mut previous = (file.number == 0).then_some((Sequence::ZERO, 0));
     loop {
         let position = end.position_bytes;
@@ -112,7 +110,7 @@ fn print(
         }
         let decoded = GroupHeader::decode(bytes, file.salt);
         let left_bytes = pieces.file_bytes().saturating_sub(position);
-        // A file that partitions have shared comes back to any log.
+        // A file that served as a linked segment can be recycled into any log.
         let is_foreign = |header: &GroupHeader| !header.is_of(file.generation, file.log, file.number);
         let is_void = is_void(&decoded, file) || was_shared && decoded.as_ref().is_ok_and(is_foreign);
         let header = match check(decoded, file, previous, left_bytes) {
@@ -147,7 +145,7 @@ fn print(
     Ok(damage)
 }
 
-/// Whether nothing of the log seems to begin here: log files are used again with all that they hold.
+/// Returns whether the bytes here look like stale or unused space. Log files are recycled without being erased.
 fn is_void(decoded: &Result<GroupHeader, GroupDamage>, file: LogFile) -> bool {
     match decoded {
         Ok(header) => {
@@ -158,7 +156,7 @@ fn is_void(decoded: &Result<GroupHeader, GroupDamage>, file: LogFile) -> bool {
     }
 }
 
-/// The header, if it is one that could follow `previous`, the group before and its header's CRC; else why not.
+/// Returns the header if it can follow `previous` (the sequence and header CRC of the preceding group), or else the reason why not.
 fn check(
     decoded: Result<GroupHeader, GroupDamage>,
     file: LogFile,
@@ -171,7 +169,7 @@ fn check(
         return Err(format!("the group is of shard {log} in generation {generation}"));
     }
     if !header.is_of(generation, log, file.number) {
-        return Err(format!("group {sequence} is of what the file held before it was used again"));
+        return Err(format!("group {sequence} is left over from before the file was recycled"));
     }
     if let Some((before, crc)) = previous {
         if sequence != before.next() {
@@ -185,12 +183,12 @@ fn check(
         return Err(format!("group {sequence} of {length} bytes, of which the file holds {left_bytes}"));
     }
     if length as usize > PIECE_BYTES_MAX {
-        return Err(format!("group {sequence} of {length} bytes, more than any has"));
+        return Err(format!("group {sequence} of {length} bytes, above the maximum size"));
     }
     Ok(header)
 }
 
-/// What is printed of the group in `bytes`, damaged or not.
+/// Builds the output line for the commit group in `bytes`, which may be damaged.
 fn describe(position: u64, header: &GroupHeader, bytes: &[u8]) -> GroupLine {
     match parse_directory(header, bytes) {
         Ok(heads) => {
@@ -201,7 +199,7 @@ fn describe(position: u64, header: &GroupHeader, bytes: &[u8]) -> GroupLine {
     }
 }
 
-/// The first group of this log behind damage: it says that the log went on once.
+/// Finds the first commit group of this log after the damage. If there is one, the log continued past this position.
 fn find_behind(pieces: &mut Pieces, file: LogFile, position: u64) -> Result<Option<NextGroup>, Failure> {
     let mut position = position - position % BLOCK_BYTES as u64;
     loop {

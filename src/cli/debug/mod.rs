@@ -1,5 +1,5 @@
-//! `ringmain debug …`: looks into files of a data directory, and into all of it. Reads only. What looks into one file takes
-//! no lock and works beside a running broker. `bundle` gathers what others need to help.
+//! `ringmain debug …`: read-only inspection of single files or a whole data directory. Commands that inspect one file take no lock and work
+//! while the broker is running. `bundle` collects diagnostics for support.
 
 mod bundle;
 mod log;
@@ -19,17 +19,17 @@ use self::verify::VerifyArguments;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum DebugVerb {
-    /// Print the groups of a log file with their entries, and how it ends.
+    /// Print the commit groups of a log file with their entries, and how the file ends.
     Log(LogArguments),
-    /// Print the batches of a segment file, and how it ends.
+    /// Print the batches of a segment file, and how the file ends.
     Segment(SegmentArguments),
-    /// Check all files of a stopped broker's data directory, and report every damage.
+    /// Check all files of a stopped broker's data directory, and report all damage.
     Verify(VerifyArguments),
-    /// Write one file for a colleague or a bug report, without records, keys and secrets.
+    /// Write a diagnostics archive for support or a bug report, without records, keys or secrets.
     Bundle(BundleArguments),
 }
 
-/// Runs one of them.
+/// Runs a `debug` subcommand.
 pub(super) fn run(verb: DebugVerb, format: Format) -> Result<(), Failure> {
     match verb {
         DebugVerb::Log(arguments) => log::run(&arguments, format),

@@ -1,4 +1,4 @@
-//! A file read in bounded pieces, beside whoever writes it.
+//! Reads a file in bounded chunks, possibly while another process writes to it.
 
 use std::fs::{self, File};
 use std::io;
@@ -8,12 +8,12 @@ use std::path::Path;
 use ringmain_commands::failure::Failure;
 use ringmain_wal::segment::shared::{Part, TRAILER_BYTES, Table};
 
-/// The most bytes that are asked for at once: a whole log file, so that no intact group or batch is larger.
+/// The maximum size of one read: a whole log file, so no intact commit group or batch exceeds it.
 pub(super) const PIECE_BYTES_MAX: usize = 64 << 20;
-/// Bytes read at a time, unless more are asked for.
+/// The size of a read, unless the caller requests more.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// A file, and the piece of it that was read last.
+/// A file reader that caches the most recently read chunk.
 #[derive(Debug)]
 pub(super) struct Pieces {
     file: File,
@@ -22,18 +22,18 @@ pub(super) struct Pieces {
     /// Where `bytes` start in the file.
     position: u64,
     bytes: Vec<u8>,
-    /// All that is seen of a file that partitions share.
+    /// For a linked segment, the part of the file to which reads are restricted.
     part: Option<Part>,
 }
 
 impl Pieces {
-    /// Opens a file to read it.
+    /// Opens a file for reading.
     ///
     /// # Errors
-    /// When it does not exist, is no regular file, or cannot be opened.
+    /// Returns an error if the path does not exist, is not a regular file, or cannot be opened.
     pub(super) fn open(path: &Path) -> Result<Self, Failure> {
         let name = path.display().to_string();
-        // Looked at first: opening a pipe would wait for whoever writes to it.
+        // Check the file type first: opening a pipe would block until it has a writer.
         let metadata = fs::metadata(path).map_err(|error| cannot_open(&name, &error))?;
         if !metadata.is_file() {
             let failure = Failure::failed("not_a_file", format!("{name} is not a file"));
@@ -43,35 +43,35 @@ impl Pieces {
         Ok(Self { file, name, file_bytes: metadata.len(), position: 0, bytes: Vec::new(), part: None })
     }
 
-    /// The table at its end, if partitions share it, or did.
+    /// Returns the table at the end of the file, if the file is or was a linked segment.
     ///
     /// # Errors
-    /// When that cannot be read.
+    /// Returns an error if the read fails.
     pub(super) fn table(&mut self) -> Result<Option<Table>, Failure> {
         let position = self.file_bytes.saturating_sub(TRAILER_BYTES as u64);
         Ok(Table::at_end(self.at(position, TRAILER_BYTES)?))
     }
 
-    /// From now on it is as if the file had these batches, and nothing else.
+    /// Restricts all further reads to the batches of `part`, as if the file contained nothing else.
     pub(super) fn narrow_to(&mut self, part: Part) {
         self.bytes.clear();
         (self.file_bytes, self.part) = (part.bytes(), Some(part));
     }
 
-    /// As the file was named.
+    /// Returns the path as the user gave it.
     pub(super) fn name(&self) -> &str {
         &self.name
     }
 
-    /// The size of the file when it was opened, or where it was found to end since.
+    /// Returns the size of the file when it was opened, or the smaller size that a later read found.
     pub(super) const fn file_bytes(&self) -> u64 {
         self.file_bytes
     }
 
-    /// At least `length` bytes from `position` on; fewer only where the file ends.
+    /// Returns at least `length` bytes starting at `position`, or fewer at the end of the file.
     ///
     /// # Errors
-    /// When they cannot be read.
+    /// Returns an error if the read fails.
     pub(super) fn at(&mut self, position: u64, length: usize) -> Result<&[u8], Failure> {
         let left = usize::try_from(self.file_bytes.saturating_sub(position)).unwrap_or(usize::MAX);
         if self.held(position).len() < length.min(left) {
@@ -80,10 +80,10 @@ impl Pieces {
         Ok(self.held(position))
     }
 
-    /// Where the first byte from `position` on that is not zero stands; `None` when all are zero to the end of the file.
+    /// Returns the position of the first non-zero byte at or after `position`, or `None` if the rest of the file is zero.
     ///
     /// # Errors
-    /// When they cannot be read.
+    /// Returns an error if a read fails.
     pub(super) fn first_nonzero(&mut self, mut position: u64) -> Result<Option<u64>, Failure> {
         loop {
             let piece = self.at(position, 1)?;
@@ -116,7 +116,7 @@ impl Pieces {
             };
             match read {
                 Ok(0) => {
-                    // Whoever writes it has cut it meanwhile.
+                    // The writer has truncated the file in the meantime.
                     self.file_bytes = place;
                     break;
                 }
@@ -138,7 +138,7 @@ fn cannot_open(name: &str, error: &io::Error) -> Failure {
     let failure = Failure::failed("cannot_open", format!("cannot open {name}: {error}"));
     match error.kind() {
         io::ErrorKind::NotFound => failure
-            .hint("log files lie in <data-dir>/logs, segments in the directories of <data-dir>/partitions"),
+            .hint("log files are in <data-dir>/logs, segments in the directories of <data-dir>/partitions"),
         io::ErrorKind::PermissionDenied => failure.hint("run it as the user that the broker runs as"),
         _ => failure,
     }

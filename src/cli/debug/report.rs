@@ -1,4 +1,4 @@
-//! What is printed of a file: a line for each thing found in it, for people or for programs.
+//! Prints the results of inspecting a file, one line per item, as text or JSON.
 
 use std::fmt::Display;
 use std::io::{self, BufWriter, Write};
@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::pieces::Pieces;
 
-/// Lines on their way out.
+/// A writer of report lines.
 pub(super) struct Report<W: Write> {
     out: W,
     format: Format,
@@ -18,27 +18,27 @@ pub(super) struct Report<W: Write> {
 /// Damage in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Damage {
-    /// Where what is damaged begins, in bytes from the start of the file.
+    /// The start of the damage, in bytes from the start of the file.
     pub(super) position: u64,
-    /// Why it is called damaged.
+    /// A description of the damage.
     pub(super) reason: String,
 }
 
 impl<W: Write> Report<W> {
-    /// A report to `out`.
+    /// Creates a report that writes to `out`.
     pub(super) const fn new(out: W, format: Format) -> Self {
         Self { out, format }
     }
 
-    /// Whether people read it.
+    /// Returns whether the output is human-readable text.
     pub(super) fn is_text(&self) -> bool {
         self.format == Format::Text
     }
 
-    /// Writes what `line` displays, or its fields as one JSON object.
+    /// Writes `line` as text or as one JSON object.
     ///
     /// # Errors
-    /// When nothing more can be written.
+    /// Returns an error if the write fails.
     pub(super) fn line(&mut self, line: &(impl Serialize + Display)) -> Result<(), Failure> {
         match self.format {
             Format::Text => writeln!(self.out, "{line}")?,
@@ -51,7 +51,7 @@ impl<W: Write> Report<W> {
     }
 }
 
-/// Prints a file to stdout, and fails with the damage that was found, if any.
+/// Prints a file's report to stdout. Fails if damage was found.
 pub(super) fn print_to_stdout(
     pieces: &mut Pieces,
     format: Format,

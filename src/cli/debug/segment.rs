@@ -1,4 +1,4 @@
-//! `debug segment`: the batches of a segment file.
+//! `debug segment`: prints the batches of a segment file.
 
 use std::fmt;
 use std::fs::File;
@@ -21,8 +21,8 @@ use serde::Serialize;
 use super::pieces::{PIECE_BYTES_MAX, Pieces};
 use super::report::{Damage, Report, print_to_stdout};
 
-/// What to do about damage.
-const DAMAGED: &str = "its end may be an unfinished write, which does not count; with the broker stopped, `ringmain debug verify` tells";
+/// The hint printed when damage is found.
+const DAMAGED: &str = "the end may be an unfinished write, not damage; to check, stop the broker and run `ringmain debug verify`";
 
 #[derive(Debug, Args)]
 #[command(
@@ -31,7 +31,7 @@ const DAMAGED: &str = "its end may be an unfinished write, which does not count;
 pub(in crate::cli) struct SegmentArguments {
     /// The segment: <data-dir>/partitions/<topic id>-<partition>/<base offset>.log, or .shared.
     file: PathBuf,
-    /// Also write the batches to a new file in this directory, as Kafka's own tools read them: without the padding behind them.
+    /// Also write the batches to a new file in this directory, without trailing padding, so that Kafka's tools can read them.
     #[arg(long, value_name = "DIR")]
     export: Option<PathBuf>,
 }
@@ -54,14 +54,14 @@ pub(super) fn run(arguments: &SegmentArguments, format: Format) -> Result<(), Fa
     print_to_stdout(&mut pieces, format, DAMAGED, |pieces, report| {
         let (damage, batches_bytes) = print(pieces, base, index_exists, report)?;
         if let Some(directory) = &arguments.export {
-            // Kafka knows no revisions.
+            // Kafka's segment names have no revision number.
             export(pieces, batches_bytes, &directory.join(format!("{:020}.log", base.get())))?;
         }
         Ok(damage)
     })
 }
 
-/// Copies the beginning of a segment to a file that is not there yet.
+/// Copies the first `bytes` bytes of a segment to a new file.
 fn export(segment: &mut Pieces, bytes: u64, to: &Path) -> Result<(), Failure> {
     let failed =
         |error: io::Error| Failure::failed("export", format!("cannot write {}: {error}", to.display()));
@@ -79,13 +79,13 @@ fn export(segment: &mut Pieces, bytes: u64, to: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Which batches of a shared file are those of the segment: its directory says whose they are.
+/// Returns the part of a linked file that belongs to this segment. The directory name identifies the partition.
 fn part_of(path: &Path, base: Offset, table: Option<Table>) -> Result<Part, Failure> {
     let Some(table) = table else {
         let message =
-            format!("{}: the table at its end, which says where its batches lie, is damaged", path.display());
+            format!("{}: the table at its end, which locates its batches, is damaged", path.display());
         return Err(
-            Failure::failed("damaged", message).hint("in a cluster, the other copies have these records")
+            Failure::failed("damaged", message).hint("in a cluster, the other replicas have these records")
         );
     };
     let whole = path::absolute(path).unwrap_or_default();
@@ -98,7 +98,7 @@ fn part_of(path: &Path, base: Offset, table: Option<Table>) -> Result<Part, Fail
         (Some(part), None) => Ok(part),
         _ => {
             let message = format!(
-                "{} has batches of several partitions, and its path does not say whose",
+                "{} has batches of several partitions, and its path does not identify one",
                 path.display()
             );
             Err(Failure::failed("not_a_segment", message)
@@ -107,12 +107,12 @@ fn part_of(path: &Path, base: Offset, table: Option<Table>) -> Result<Part, Fail
     }
 }
 
-/// Which segment it is, as its name says.
+/// Parses the segment's file name.
 fn name_of(path: &Path) -> Result<SegmentName, Failure> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let hint = match parse_segment_name(&name) {
         Some((segment, SegmentPart::Data | SegmentPart::Stray)) => return Ok(segment),
-        Some((_, SegmentPart::Index)) => "it is the index of one: name the .log file beside it".to_owned(),
+        Some((_, SegmentPart::Index)) => "this is a segment index: name the .log file beside it".to_owned(),
         None if parse_log_file_name(&format!("logs/{name}")).is_some() => {
             format!("print a log file with: ringmain debug log {}", path.display())
         }
@@ -121,7 +121,7 @@ fn name_of(path: &Path) -> Result<SegmentName, Failure> {
     Err(Failure::failed("not_a_segment", format!("{} is not a segment", path.display())).hint(hint))
 }
 
-/// A batch. Fields may only be added: programs read them.
+/// The output line for a batch. Programs parse it, so fields may only be added.
 #[derive(Serialize)]
 #[serde(tag = "type", rename = "batch")]
 struct BatchLine {
@@ -130,26 +130,26 @@ struct BatchLine {
     last_offset: i64,
     records: u32,
     length_bytes: u32,
-    /// None when its bits name none.
+    /// `None` if the codec bits are invalid.
     codec: Option<&'static str>,
     max_timestamp_ms: i64,
     producer_id: i64,
     producer_epoch: i16,
     base_sequence: i32,
     crc_ok: bool,
-    /// What it is of a transaction: `records` or `marker`.
+    /// The batch's role in a transaction: `records` or `marker`.
     #[serde(skip_serializing_if = "Option::is_none")]
     transactional: Option<&'static str>,
 }
 
-/// How the segment ends. Fields may only be added: programs read them.
+/// The output line for the end of the segment. Programs parse it, so fields may only be added.
 #[derive(Serialize)]
 #[serde(tag = "type", rename = "end")]
 struct EndLine {
     position_bytes: u64,
     how: &'static str,
     zero_bytes: u64,
-    /// Why the end is damage.
+    /// The reason, if the segment ends in damage.
     reason: Option<String>,
     batches: u64,
     damaged_batches: u64,
@@ -157,7 +157,7 @@ struct EndLine {
     index_exists: bool,
 }
 
-/// Prints all batches and the end, and gives the first damage and how many bytes the batches take.
+/// Prints all batches and the end line. Returns the first damage found and the total size of the batches.
 fn print(
     pieces: &mut Pieces,
     base: Offset,
@@ -207,7 +207,7 @@ fn print(
         };
         damage.get_or_insert(Damage { position, reason: reason.clone() });
         match (scan_end, header) {
-            // Where the next one begins is known, though nothing proves it; and then it may begin at any offset.
+            // The unverified length gives the position of the next batch. Accept any base offset for that batch.
             (ScanEnd::Damaged { reason: SegmentDamage::Batch(BatchError::Crc { .. }), .. }, Ok(header)) => {
                 let line = BatchLine::new(position, &header, false);
                 end.count(&line);
@@ -225,7 +225,7 @@ fn print(
     Ok((damage, end.position_bytes))
 }
 
-/// Whether so many bytes can be asked for and are there.
+/// Returns whether `needed_bytes` fits in one read and in the rest of the file.
 fn is_readable(needed_bytes: usize, left_bytes: u64) -> bool {
     needed_bytes <= PIECE_BYTES_MAX && needed_bytes as u64 <= left_bytes
 }
@@ -234,10 +234,10 @@ fn reason_of(end: ScanEnd, left_bytes: u64) -> String {
     match end {
         ScanEnd::Damaged { reason, .. } => reason.to_string(),
         ScanEnd::Incomplete { needed_bytes } if needed_bytes > PIECE_BYTES_MAX => {
-            format!("a batch of {needed_bytes} bytes, more than any has")
+            format!("a batch of {needed_bytes} bytes, above the maximum size")
         }
         ScanEnd::Incomplete { needed_bytes } if needed_bytes == HEADER_BYTES => {
-            format!("{left_bytes} bytes that are no whole header of a batch")
+            format!("{left_bytes} bytes, too few for a batch header")
         }
         ScanEnd::Incomplete { needed_bytes } => {
             format!("a batch of {needed_bytes} bytes of which the file holds {left_bytes}")
@@ -281,7 +281,7 @@ impl EndLine {
         }
     }
 
-    /// Counts a batch: the records of one that is damaged are nobody's word.
+    /// Counts a batch. The record count of a damaged batch is unreliable and is ignored.
     fn count(&mut self, batch: &BatchLine) {
         if batch.crc_ok {
             self.batches += 1;
@@ -292,7 +292,7 @@ impl EndLine {
     }
 }
 
-/// What stands over the batches. Columns are as wide as usual values: nothing waits until all batches are known.
+/// The table heading. Column widths are fixed to fit typical values, so that output can be streamed.
 #[derive(Serialize)]
 struct Head;
 
@@ -486,7 +486,7 @@ mod tests {
         endless[starts[1] + 8] = 0x7f;
         let (place, reason) = damage(&endless);
         assert_eq!(place, starts[1]);
-        assert!(reason.contains("more than any has"), "{reason}");
+        assert!(reason.contains("above the maximum size"), "{reason}");
 
         let mut zeroes = bytes.clone();
         zeroes.resize(bytes.len() + BLOCK_BYTES, 0);

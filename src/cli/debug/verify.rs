@@ -1,4 +1,4 @@
-//! `debug verify`: proves what a stopped data directory holds.
+//! `debug verify`: checks the integrity of a stopped broker's data directory.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -19,26 +19,26 @@ use serde::Serialize;
 
 use super::report::Report;
 
-/// What to do about damage.
+/// The hint printed when damage is found.
 const DAMAGED: &str =
-    "what is damaged is never served; restore the whole directory from one copy to have it back";
-/// Bytes read between two lines of progress.
+    "damaged data is never served; to recover it, restore the whole directory from one copy";
+/// The number of bytes read between progress updates.
 const SHOWN_EVERY_BYTES: u64 = 16 << 20;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example: ringmain debug verify ringmain-data
 
-Reads all that a start of the broker reads, and every segment; writes nothing. The broker must be stopped.
+Reads everything that the broker reads at startup, and every segment; writes nothing. The broker must be stopped.
 Exit code 0: all is sound, 1: something is damaged. Torn ends of logs and files that belong to nothing are reported, but \
-are no damage: a crash leaves them, and the next start removes them.")]
+are not damage: a crash leaves them, and the next start removes them.")]
 pub(in crate::cli) struct VerifyArguments {
     /// The data directory.
     #[arg(value_name = "DIR")]
     directory: PathBuf,
 }
 
-/// Looks through it, and fails if anything is damaged.
+/// Verifies the directory. Fails if anything is damaged.
 pub(super) fn run(arguments: &VerifyArguments, format: Format) -> Result<(), Failure> {
     let path = &arguments.directory;
     let directory = lock(path)?;
@@ -46,7 +46,7 @@ pub(super) fn run(arguments: &VerifyArguments, format: Format) -> Result<(), Fai
     let mut watched = Watched { directory, progress: &progress, read_bytes: 0, shown_bytes: 0 };
     let summary = report(&mut watched, &mut Report::new(io::stdout().lock(), format), &progress);
     let summary = summary.map_err(|failure| match failure {
-        // Exit code 0 would say that all is sound.
+        // Exit code 0 would wrongly indicate an intact directory.
         Failure::StdoutClosed => {
             let message = format!("stdout was closed before all of {} was verified", path.display());
             Failure::failed("stdout_closed", message)
@@ -98,7 +98,7 @@ fn report(
         (Ok(summary), _) => {
             progress.borrow_mut().show("");
             match report.line(&SummaryLine::new(&summary)) {
-                // The exit code still says it.
+                // The exit code still reports the result.
                 Ok(()) | Err(Failure::StdoutClosed) => Ok(summary),
                 Err(failure) => Err(failure),
             }
@@ -108,7 +108,7 @@ fn report(
     }
 }
 
-/// Shows how much of a directory has been read.
+/// A directory wrapper that displays read progress.
 struct Watched<'a, D> {
     directory: D,
     progress: &'a RefCell<Progress>,
@@ -136,7 +136,7 @@ impl<D: ReadDirectory> ReadDirectory for Watched<'_, D> {
     }
 }
 
-/// Something found. Fields may only be added: programs read them.
+/// The output line for a finding. Programs parse it, so fields may only be added.
 #[derive(Serialize)]
 #[serde(tag = "type", rename = "finding")]
 struct FindingLine<'a> {
@@ -184,7 +184,7 @@ impl fmt::Display for FindingLine<'_> {
     }
 }
 
-/// What there is of everything. Fields may only be added: programs read them.
+/// The output line with the totals. Programs parse it, so fields may only be added.
 #[derive(Serialize)]
 #[serde(tag = "type", rename = "summary")]
 struct SummaryLine {

@@ -1,4 +1,4 @@
-//! What the demo runs on: a broker within this process, or nodes of a cluster as processes of their own.
+//! The demo's broker: either in this process, or a cluster with one process per node.
 
 use ringmain_bench::latency::LatencySummary;
 use ringmain_bench::limit::LimitError;
@@ -14,22 +14,22 @@ use super::place::{Place, free_ports};
 use crate::cli::config::keys::{parse_auto, parse_driver};
 use crate::cli::serve::{NATIVE_DEFAULT, failure_of};
 
-/// The durability of a disk.
+/// The description of durability on a real disk.
 const SYNCED: &str = "synced before acknowledged";
 
-/// Whoever takes the orders.
+/// The broker or cluster that receives the orders.
 pub(super) enum Broker {
-    /// One, with so many shards.
+    /// A single in-process broker and its number of shards.
     Alone(Beside, u16),
-    /// Several.
+    /// A cluster of child processes.
     Nodes(Nodes),
 }
 
 impl Broker {
-    /// Starts it.
+    /// Starts the broker or cluster.
     ///
     /// # Errors
-    /// When it cannot be started.
+    /// Returns an error if it cannot be started.
     pub(super) fn start(place: &Place, nodes: u32, driver: &str) -> Result<Self, Failure> {
         if nodes > 1 {
             return Nodes::start(place.directory(), nodes, driver).map(Self::Nodes);
@@ -44,7 +44,7 @@ impl Broker {
         started.map(|broker| Self::Alone(broker, shards)).map_err(|error| failure_of(&error))
     }
 
-    /// Where clients connect.
+    /// Returns the addresses that clients connect to.
     pub(super) fn address(&self) -> String {
         match self {
             Self::Alone(broker, _) => broker.native().to_string(),
@@ -52,7 +52,7 @@ impl Broker {
         }
     }
 
-    /// Whether nobody takes orders any more.
+    /// Returns whether the broker or cluster has stopped serving.
     pub(super) fn has_ended(&mut self) -> bool {
         match self {
             Self::Alone(broker, _) => broker.has_ended(),
@@ -60,10 +60,10 @@ impl Broker {
         }
     }
 
-    /// Stops it in order.
+    /// Shuts down gracefully.
     ///
     /// # Errors
-    /// Why it had ended.
+    /// Returns the cause if the broker or cluster had already failed.
     pub(super) fn stop(self) -> Result<(), Failure> {
         match self {
             Self::Alone(broker, _) => broker.stop().map_err(|error| failure_of(&error)),
@@ -71,7 +71,7 @@ impl Broker {
         }
     }
 
-    /// What is running, what its durability is, and what to try.
+    /// Returns the welcome message as text and JSON: what is running, its durability, and commands to try.
     pub(super) fn welcome(
         &self,
         place: &Place,
@@ -120,7 +120,7 @@ impl Broker {
                 let copies = count.min(3);
                 (
                     format!("A cluster of {count} nodes:\n{list}\nTheir data lies"),
-                    format!("{majority} of its {copies} copies are synced to disk"),
+                    format!("{majority} of its {copies} replicas are synced to disk"),
                     format!("kill -9 {last}   # the others go on\n  {program} cluster health{reach}"),
                 )
             }
@@ -138,7 +138,7 @@ impl Broker {
     }
 }
 
-/// What a command needs to reach the broker.
+/// Returns the `--broker` option needed to reach `address`, or an empty string for the default address.
 fn reach(address: &str) -> String {
     if address.parse() == Ok(NATIVE_DEFAULT) { String::new() } else { format!(" --broker {address}") }
 }

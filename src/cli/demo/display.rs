@@ -1,4 +1,4 @@
-//! What the demo shows: a display that refreshes on a terminal, a line a second elsewhere, an object a line as JSON.
+//! The demo's output: a refreshing display on a terminal, one line per second otherwise, or one JSON object per line.
 
 use std::io::{self, IsTerminal};
 use std::time::Duration;
@@ -13,17 +13,17 @@ use serde_json::json;
 use super::ledger::Ledger;
 use super::orders::Order;
 
-/// Columns of a terminal that does not say how many it has.
+/// The width assumed for a terminal that does not report its own.
 const COLUMNS_DEFAULT: usize = 80;
-/// How soon a display is refreshed, and how soon a further line follows.
+/// The refresh interval on a terminal, and the interval between lines otherwise.
 const REFRESHED_EVERY: Duration = Duration::from_millis(250);
 const LINE_EVERY: Duration = Duration::from_secs(1);
 
-/// How the demo speaks.
+/// The demo's output writer.
 #[derive(Debug)]
 pub(super) struct Display {
     form: Form,
-    /// Lines of the display that stand there already.
+    /// The number of display lines currently on the screen.
     shown: usize,
 }
 
@@ -34,18 +34,18 @@ enum Form {
     Json,
 }
 
-/// What there is to be shown at one moment.
+/// A snapshot of the demo's progress.
 #[derive(Debug)]
 pub(super) struct Moment<'a> {
-    /// Since the first order.
+    /// The time since the first order.
     pub(super) elapsed: Duration,
-    /// Orders acknowledged a second since the moment before.
+    /// Orders acknowledged per second since the previous snapshot.
     pub(super) rate: f64,
-    /// What has happened so far.
+    /// The totals so far.
     pub(super) ledger: &'a Ledger,
-    /// The order that was read last, and where.
+    /// The most recently consumed order and its description.
     pub(super) latest: Option<&'a (Order, String)>,
-    /// A synced write of 4 KiB to this disk.
+    /// The latency of a synced 4 KiB write to this disk.
     pub(super) floor: Option<&'a LatencySummary>,
 }
 
@@ -59,17 +59,17 @@ impl Display {
         Self { form, shown: 0 }
     }
 
-    /// How often there is something to show.
+    /// Returns the interval between updates.
     pub(super) fn every(&self) -> Duration {
         if self.form == Form::Screen { REFRESHED_EVERY } else { LINE_EVERY }
     }
 
-    /// What stands above and below all else.
+    /// Prints a one-off message, such as the welcome or the summary.
     pub(super) fn say(&self, text: &str, document: &serde_json::Value) -> Result<(), Failure> {
         if self.form == Form::Json { write_document(document) } else { write_text(text) }
     }
 
-    /// Shows a moment, in the place of the one before if that is possible.
+    /// Shows a snapshot, replacing the previous one if possible.
     pub(super) fn show(&mut self, moment: &Moment<'_>) -> Result<(), Failure> {
         match self.form {
             Form::Json => write_document(&document(moment)),
@@ -97,7 +97,7 @@ fn columns() -> usize {
 
 fn screen(moment: &Moment<'_>) -> Vec<String> {
     let Moment { rate, ledger, latest, floor, .. } = moment;
-    // By partition: there is no room for its number.
+    // In partition order. There is no space for the partition numbers.
     let positions: Vec<String> = ledger.positions().values().map(ToString::to_string).collect();
     let mut lines = vec![
         format!(
@@ -151,7 +151,7 @@ fn document(moment: &Moment<'_>) -> serde_json::Value {
     })
 }
 
-/// How the demo ended.
+/// Returns the final summary as text and JSON.
 pub(super) fn summary(ledger: &Ledger, elapsed: Duration) -> (String, serde_json::Value) {
     let latencies = |latencies: &Latencies| latencies.summary();
     let mut text = format!(
@@ -187,7 +187,7 @@ pub(super) fn summary(ledger: &Ledger, elapsed: Duration) -> (String, serde_json
     (text, document)
 }
 
-/// The percentiles that there are samples enough for.
+/// Formats the percentiles for which there are enough samples.
 pub(super) fn percentiles(latencies: &LatencySummary) -> String {
     let known = [("p50", latencies.p50_us), ("p99", latencies.p99_us), ("p99.9", latencies.p999_us)];
     let known = known.into_iter().filter_map(|(name, us)| us.map(|us| format!("{name} {:.2} ms", us / 1e3)));

@@ -1,4 +1,4 @@
-//! Whether the demo may write where topics are already: only where an earlier demo began them.
+//! Checks that existing topics in the data directory come from an earlier demo. Only then may the demo write there.
 
 use std::collections::BTreeSet;
 
@@ -10,10 +10,10 @@ use super::TOPIC;
 use super::orders::Order;
 use super::place::Place;
 
-/// Made-up orders have no business among somebody's own.
+/// Keeps the demo from mixing synthetic orders with a user's own data.
 ///
 /// # Errors
-/// When there are other topics only, or a partition begins with something else than an order of a demo, or cannot be read.
+/// Returns an error if only other topics exist, if a partition's first record is not a demo order, or if a partition cannot be read.
 pub(super) async fn refuse_records_of_others(client: &Client, place: &Place) -> Result<(), Failure> {
     let topics = client.list_topics(false).await?;
     if topics.is_empty() {

@@ -1,4 +1,4 @@
-//! `ringmain demo hot-key`: a flash sale on a broker of its own, what the broker says of it, and each remedy.
+//! `ringmain demo hot-key`: simulates a flash sale on a dedicated broker, shows the broker's diagnosis, and measures each remedy.
 
 use std::thread::{self, JoinHandle};
 
@@ -21,7 +21,7 @@ use super::place::Place;
 use crate::cli::bench::flash_sale::{SaleArguments, run_steps, stopped_by_signals};
 use crate::cli::serve::checked;
 
-/// The broker is asked so many seconds after the sale has begun.
+/// Seconds from the start of the sale until the broker is queried for hot partitions.
 const ASKED_AFTER: f64 = 3.0;
 
 #[derive(Debug, Args)]
@@ -29,16 +29,16 @@ const ASKED_AFTER: f64 = 3.0;
 Example: ringmain demo hot-key --rate 200000
 
 Starts a broker of its own and sends all orders with one key, so that one of 100 partitions gets them. Shows what `topic hot` says \
-then, and measures each remedy. It takes about a minute; its data lies in ./.ringmain-demo and is removed in the end.")]
+then, and measures each remedy. It takes about a minute; its data is stored in ./.ringmain-demo and is removed on exit.")]
 pub(super) struct HotKeyArguments {
     #[command(flatten)]
     sale: SaleArguments,
-    /// What carries out the broker's IO; auto is io_uring where it can be had, else epoll.
+    /// IO driver of the broker; auto is io_uring if available, else epoll.
     #[arg(long, value_name = "auto|uring|epoll", default_value = "auto", value_parser = checked("node.driver"))]
     driver: String,
 }
 
-/// Runs it.
+/// Runs the hot-key demo.
 pub(super) fn run(arguments: &HotKeyArguments, format: Format) -> Result<(), Failure> {
     raise_limit();
     let stop = stopped_by_signals(format)?;
@@ -52,7 +52,7 @@ pub(super) fn run(arguments: &HotKeyArguments, format: Format) -> Result<(), Fai
     display.say(&words, &json!({ "event": "started", "native": address, "rate": rate }))?;
     let (url, directory) = (format!("ringmain://{address}"), place.existing());
     let sale = FlashSale { url, directory, rate: (*rate).into(), seconds: duration.as_secs_f64() };
-    // On a thread of its own: the orders go on meanwhile.
+    // Query on a separate thread, so that the orders keep flowing.
     let asking = std::cell::Cell::new(None::<JoinHandle<_>>);
     let mut is_asked = false;
     let mut during = |step, pulse: &Pulse| {

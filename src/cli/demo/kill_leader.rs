@@ -1,4 +1,4 @@
-//! `ringmain demo kill-leader`: three nodes under load, one of which is killed, and what that did when.
+//! `ringmain demo kill-leader`: kills one of three nodes under load and prints a timeline of the failover.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -26,10 +26,10 @@ use super::{DRAIN_AT_MOST, TOPIC, topic};
 use crate::cli::serve::checked;
 
 const NODES: u32 = 3;
-/// Orders flow for so long before the leader is killed, and behind it.
+/// How long orders flow before and after the leader is killed.
 const BEFORE: Duration = Duration::from_secs(3);
 const AFTER: Duration = Duration::from_secs(4);
-/// Between two looks at who leads.
+/// The interval at which partition leaders are polled.
 const LOOKED_AT_EVERY: Duration = Duration::from_millis(2);
 
 #[derive(Debug, Args)]
@@ -37,42 +37,43 @@ const LOOKED_AT_EVERY: Duration = Duration::from_millis(2);
 Example: ringmain demo kill-leader --rate 5000
 
 Starts three nodes of its own, kills one that leads (SIGKILL) while orders are sent, and says when the others noticed, when \
-they had other leaders, when the first write was acknowledged again, and what was lost. Exit code 0 means: nothing.")]
+they had other leaders, when the first write was acknowledged again, and what was lost. Exit code 0: nothing was lost.")]
 pub(super) struct KillLeaderArguments {
-    /// Orders sent in a second.
+    /// Orders sent per second.
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = within(1..=100_000_u32))]
     rate: u32,
-    /// What carries out the nodes' IO; auto is io_uring where it can be had, else epoll.
+    /// IO driver of the nodes; auto is io_uring if available, else epoll.
     #[arg(long, value_name = "auto|uring|epoll", default_value = "auto", value_parser = checked("node.driver"))]
     driver: String,
-    /// Keep the data here, in a directory that is empty, not there yet, or of an earlier demo with several nodes [default:
-    /// ./.ringmain-demo-nodes, removed in the end].
+    /// Keep the data in this directory, which must be empty, new, or from an earlier demo with several nodes [default:
+    /// ./.ringmain-demo-nodes, removed on exit].
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
 }
 
-/// What was seen, counted from the kill.
+/// The events of the failover, timed from the kill.
 #[derive(Debug, Default)]
 struct Timeline {
-    /// The others knew that the leader is gone.
+    /// When the other nodes detected that the leader was gone.
     detected: Option<Duration>,
-    /// All of its partitions had another one.
+    /// When all of its partitions had a new leader.
     elected: Option<Duration>,
-    /// A write to one of them was acknowledged again.
+    /// When a write to one of those partitions was acknowledged again.
     resumed: Option<Duration>,
     /// The longest time without such an acknowledgement.
     longest: Duration,
 }
 
 impl Timeline {
-    /// Of what was `seen`, the first who saw it counts; `acknowledged` are the acknowledgements in those partitions, in order.
+    /// Builds the timeline from the earliest observations in `seen`. `acknowledged` holds the acknowledgement times of the affected
+    /// partitions, in order.
     fn of(killed: Instant, seen: &[Seen], acknowledged: &[Instant]) -> Self {
         let detected =
             seen.iter().filter_map(|seen| if let Seen::Detected(at) = seen { Some(*at) } else { None });
         let elected =
             seen.iter().filter_map(|seen| if let Seen::Elected(at) = seen { Some(*at) } else { None });
         let (detected, elected) = (detected.min(), elected.min());
-        // What the dead node had answered before may still arrive behind the kill.
+        // Responses that the dead node had already sent may still arrive after the kill.
         let resumed = acknowledged.iter().copied().find(|&at| at >= detected.unwrap_or(killed));
         let times = [killed].into_iter().chain(acknowledged.iter().copied());
         let gaps = times.zip(acknowledged).map(|(before, &at)| at.saturating_duration_since(before));
@@ -86,16 +87,16 @@ impl Timeline {
     }
 }
 
-/// What is seen of the leaders on one of the nodes that are left.
+/// A leadership change observed on a surviving node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Seen {
     Detected(Instant),
     Elected(Instant),
 }
 
-/// Runs it.
+/// Runs the kill-leader demo.
 pub(super) fn run(arguments: &KillLeaderArguments, format: Format) -> Result<(), Failure> {
-    // `_place` is dropped last, and takes the directories of the nodes with it.
+    // `_place` is dropped last, which removes the nodes' directories.
     let (mut interrupts, (_place, mut nodes)) = Interrupts::listen_during(|| {
         let place = Place::choose_for_nodes(arguments.data_dir.as_deref())?;
         let nodes = Nodes::start(place.directory(), NODES, &arguments.driver)?;
@@ -121,7 +122,7 @@ pub(super) fn run(arguments: &KillLeaderArguments, format: Format) -> Result<(),
     }
 }
 
-/// What came of it.
+/// The result of the demo.
 struct Outcome {
     node: NodeId,
     partitions: usize,
@@ -147,7 +148,7 @@ async fn watch(
     let (node, led) = a_leader(client).await?;
     let (sender, mut seen) = unbounded_channel();
     for survivor in nodes.all().iter().filter(|other| other.id != node) {
-        // Before the kill, so that no time passes with connecting.
+        // Connect before the kill, so that connecting does not delay the observations.
         let watcher = Client::connect(&survivor.native.to_string(), ClientConfig::default()).await?;
         tokio::spawn(look(watcher, node, led.clone(), sender.clone()));
     }
@@ -167,7 +168,7 @@ async fn watch(
     Ok(Outcome { node, partitions: led.len(), timeline, ledger })
 }
 
-/// Notes what happens for so long.
+/// Records traffic events in the ledger for the duration `span`.
 async fn flow(
     traffic: &mut Traffic,
     ledger: &mut Ledger,
@@ -192,7 +193,7 @@ async fn flow(
     }
 }
 
-/// Waits until each order has its fate.
+/// Waits until every order has an outcome.
 async fn settle(
     traffic: &mut Traffic,
     ledger: &mut Ledger,
@@ -219,7 +220,7 @@ fn interrupted() -> Failure {
     Failure::with_exit(130, "interrupted", "interrupted: the timeline is not complete")
 }
 
-/// The node that leads the first partition, and all that it leads.
+/// Returns the leader of the first partition and all partitions that it leads.
 async fn a_leader(client: &Client) -> Result<(NodeId, BTreeSet<PartitionIndex>), Failure> {
     let partitions = client.describe_topic(TOPIC).await?.partitions;
     let leader = partitions.iter().map(|partition| partition.leader).find(|leader| *leader != NO_NODE);
@@ -228,7 +229,7 @@ async fn a_leader(client: &Client) -> Result<(NodeId, BTreeSet<PartitionIndex>),
     Ok((leader, led.map(|partition| partition.index).collect()))
 }
 
-/// Looks again and again who leads, on a node that is left.
+/// Polls a surviving node for partition leaders and reports the changes.
 async fn look(client: Client, dead: NodeId, led: BTreeSet<PartitionIndex>, seen: UnboundedSender<Seen>) {
     let mut has_detected = false;
     loop {
@@ -237,7 +238,7 @@ async fn look(client: Client, dead: NodeId, led: BTreeSet<PartitionIndex>, seen:
             let leaders: Vec<NodeId> = leaders.map(|partition| partition.leader).collect();
             if !has_detected && leaders.iter().any(|leader| *leader != dead) {
                 has_detected = true;
-                // Nobody listens once the demo is over.
+                // The receiver is gone once the demo has ended.
                 let _ = seen.send(Seen::Detected(instant()));
             }
             if leaders.iter().all(|leader| *leader != dead && *leader != NO_NODE) {

@@ -1,4 +1,4 @@
-//! What the demo has sent, what was acknowledged, and what came back: nothing acknowledged may be missing or come twice.
+//! Tracks which orders were sent, acknowledged and consumed. No acknowledged order may be missing or duplicated.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use ringmain_wire::ids::{Offset, PartitionIndex};
 use super::orders::Order;
 use super::traffic::Event;
 
-/// Orders whose fate is not known yet are remembered by number; of all others only how many.
+/// Tracks pending orders by number. Completed orders are only counted.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     sent: u64,
@@ -18,11 +18,11 @@ pub(super) struct Ledger {
     failed: u64,
     consumed: u64,
     duplicated: u64,
-    /// Records of others in the same topic.
+    /// The number of records in the topic that are not from this run.
     others: u64,
-    /// Sent, and not both acknowledged and consumed yet.
+    /// Orders that were sent but are not yet both acknowledged and consumed.
     open: BTreeMap<u64, Open>,
-    /// Where each partition has been read to.
+    /// The consumer's position in each partition.
     positions: BTreeMap<PartitionIndex, Offset>,
     to_acknowledged: Latencies,
     to_consumed: Latencies,
@@ -36,10 +36,10 @@ struct Open {
 }
 
 impl Ledger {
-    /// Notes what happened; gives the order that was read, if it was one.
+    /// Records an event. Returns the order, if the event is the consumption of one.
     ///
     /// # Errors
-    /// When nothing can be read any more.
+    /// Returns an error if the consumer has failed.
     pub(super) fn handle(
         &mut self,
         event: Event,
@@ -70,30 +70,30 @@ impl Ledger {
         Ok(None)
     }
 
-    /// An order is on its way.
+    /// Records that an order was sent.
     pub(super) fn send(&mut self, order: u64, at: Instant) {
         self.sent += 1;
         self.open.insert(order, Open { sent: at, acknowledged: false, consumed: false });
     }
 
-    /// It was acknowledged.
+    /// Records that an order was acknowledged.
     pub(super) fn acknowledge(&mut self, order: u64, at: Instant) {
         self.acknowledged += 1;
         let after = self.advance(order, at, |open| open.acknowledged = true);
         self.to_acknowledged.record(nanoseconds(after));
     }
 
-    /// It may or may not be stored.
+    /// Records that an order failed. It may or may not be stored.
     pub(super) fn fail(&mut self, order: u64) {
         self.failed += 1;
         self.open.remove(&order);
     }
 
-    /// It came back.
+    /// Records that an order was consumed.
     pub(super) fn consume(&mut self, order: u64, at: Instant) {
         let is_new = self.open.get(&order).is_some_and(|open| !open.consumed);
         if !is_new {
-            // One that failed may well be stored, and come once; nobody was told that it would not.
+            // A failed order may still be stored and arrive once, so duplicates are only counted while none has failed.
             self.duplicated += u64::from(self.failed == 0);
             return;
         }
@@ -102,22 +102,22 @@ impl Ledger {
         self.to_consumed.record(nanoseconds(after));
     }
 
-    /// A record came that is none of these.
+    /// Counts a record that is not an order of this run.
     pub(super) fn meet_other(&mut self) {
         self.others += 1;
     }
 
-    /// A partition has been read up to the record before `next`.
+    /// Sets the consumer's position in a partition to `next`.
     pub(super) fn read_to(&mut self, partition: PartitionIndex, next: Offset) {
         self.positions.insert(partition, next);
     }
 
-    /// Whether every order that was sent has its fate, and those acknowledged came back.
+    /// Returns whether every sent order has an outcome and every acknowledged one was consumed.
     pub(super) fn is_settled(&self) -> bool {
         self.open.is_empty()
     }
 
-    /// Notes a step of an order; gives how long after its sending that was.
+    /// Applies `step` to a pending order. Returns the time since the order was sent.
     fn advance(&mut self, order: u64, at: Instant, step: impl FnOnce(&mut Open)) -> Duration {
         let Some(open) = self.open.get_mut(&order) else { return Duration::ZERO };
         step(open);
@@ -152,22 +152,22 @@ impl Ledger {
         self.others
     }
 
-    /// Acknowledged, and not come back: lost, once nothing is on its way any more.
+    /// Returns the number of acknowledged orders not yet consumed. Once nothing is in flight, these are lost.
     pub(super) fn missing(&self) -> u64 {
         self.open.values().filter(|open| open.acknowledged && !open.consumed).count() as u64
     }
 
-    /// Where each partition has been read to.
+    /// Returns the consumer's position in each partition.
     pub(super) fn positions(&self) -> &BTreeMap<PartitionIndex, Offset> {
         &self.positions
     }
 
-    /// From send to acknowledgement.
+    /// Returns the latencies from send to acknowledgement.
     pub(super) fn to_acknowledged(&self) -> &Latencies {
         &self.to_acknowledged
     }
 
-    /// From send to consumption.
+    /// Returns the latencies from send to consumption.
     pub(super) fn to_consumed(&self) -> &Latencies {
         &self.to_consumed
     }

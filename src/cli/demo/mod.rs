@@ -1,4 +1,4 @@
-//! `ringmain demo`: a broker or several, live orders through the native client, and what became of each of them.
+//! `ringmain demo`: starts one or more brokers, sends live orders through the native client, and tracks the outcome of each.
 
 mod broker;
 mod display;
@@ -43,11 +43,11 @@ use super::serve::checked;
 
 const TOPIC: &str = "orders";
 const PARTITIONS: u32 = 10;
-/// More would only wait for each other on one host.
+/// More nodes would only contend with each other on one host.
 const NODES_MAX: u32 = 7;
-/// For how long the disk is measured before the broker starts.
+/// How long disk latency is measured before the broker starts.
 const FLOOR_TIME: Duration = Duration::from_millis(300);
-/// What is on its way when the demo ends may take so long; what was acknowledged and has not come by then is lost.
+/// The time allowed for in-flight orders when the demo ends. An acknowledged order not consumed by then counts as lost.
 const DRAIN_AT_MOST: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
@@ -60,8 +60,8 @@ Examples:
   ringmain demo kill-leader    # the same done for you, with a timeline
   ringmain demo hot-key        # a flash sale on one partition, and what helps
 
-Starts a broker of its own on 127.0.0.1, sends orders to the topic `orders` and reads them back, until Ctrl-C. Its data lies \
-in ./.ringmain-demo and is removed in the end. Exit code 0 means that no order was lost, and none came twice.")]
+Starts a broker of its own on 127.0.0.1, sends orders to the topic `orders` and reads them back, until Ctrl-C. Its data is stored \
+in ./.ringmain-demo and is removed on exit. Exit code 0 means that no order was lost or duplicated.")]
 #[command(args_conflicts_with_subcommands = true)]
 pub(super) struct DemoArguments {
     #[command(subcommand)]
@@ -69,30 +69,29 @@ pub(super) struct DemoArguments {
     /// End after so many seconds, or after a time with a unit (500ms, 2m) [default: at Ctrl-C].
     #[arg(long = "for", value_name = "SECONDS", value_parser = parse_duration)]
     time: Option<Duration>,
-    /// Orders sent in a second.
+    /// Orders sent per second.
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = within(1..=100_000_u32))]
     rate: u32,
-    /// Nodes of the cluster, a process each.
+    /// Number of nodes in the cluster, one process each.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = within(1..=NODES_MAX))]
     nodes: u32,
-    /// What carries out the brokers' IO; auto is io_uring where it can be had, else epoll.
+    /// IO driver of the brokers; auto is io_uring if available, else epoll.
     #[arg(long, value_name = "auto|uring|epoll", default_value = "auto", value_parser = checked("node.driver"))]
     driver: String,
-    /// Keep the data here, in a directory that is empty, not there yet, or of an earlier demo [default: ./.ringmain-demo,
-    /// removed in the end].
+    /// Keep the data in this directory, which must be empty, new, or from an earlier demo [default: ./.ringmain-demo, removed on exit].
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
 enum DemoVerb {
-    /// Kill a leader of three nodes under load, and show when what happened.
+    /// Kill a leader in a three-node cluster under load, and show a timeline.
     KillLeader(KillLeaderArguments),
-    /// Send all orders with one key, show what the broker says of it, and measure each remedy.
+    /// Send all orders with one key, show the broker's diagnosis, and measure each remedy.
     HotKey(HotKeyArguments),
 }
 
-/// Runs the demo to its end.
+/// Runs the demo to completion.
 pub(super) fn run(arguments: &DemoArguments, format: Format) -> Result<(), Failure> {
     match &arguments.verb {
         Some(DemoVerb::KillLeader(arguments)) => return kill_leader::run(arguments, format),
@@ -125,26 +124,26 @@ pub(super) fn run(arguments: &DemoArguments, format: Format) -> Result<(), Failu
         demo.watch(&client, arguments, &mut broker, &mut interrupts).await
     });
     let stopped = broker.stop();
-    // Why the broker ended is what explains everything else.
+    // The broker's error takes precedence, because it explains any other.
     let elapsed = stopped.and(watched)?;
     let (words, document) = summary(&demo.ledger, elapsed);
     demo.display.say(&words, &document)?;
     demo.judge()
 }
 
-/// One run.
+/// The state of one demo run.
 struct Demo<'a> {
     display: Display,
     ledger: Ledger,
-    /// The order read last, and words for it.
+    /// The most recently consumed order and its description.
     latest: Option<(Order, String)>,
     run: i64,
     floor: Option<&'a LatencySummary>,
 }
 
 impl Demo<'_> {
-    /// Sends and reads until the time is over or an interrupt comes, and then until each order has its fate. Gives how long
-    /// that took.
+    /// Produces and consumes until the time is up or an interrupt arrives, then waits for the outcome of every order. Returns the elapsed
+    /// time.
     async fn watch(
         &mut self,
         client: &Client,
@@ -166,7 +165,7 @@ impl Demo<'_> {
             self.display.every(),
         );
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        // Until it is set it is as good as never.
+        // Without a deadline, the timer never fires.
         let mut deadline = arguments.time.map(|time| tokio::time::Instant::from_std(started + time));
         let mut shown = (started, 0);
         let mut is_ending = false;
@@ -194,7 +193,7 @@ impl Demo<'_> {
                 }
                 () = interrupts.next() => {
                     if is_ending {
-                        return Err(Failure::with_exit(130, "interrupted", "interrupted twice: not all orders came to their end"));
+                        return Err(Failure::with_exit(130, "interrupted", "interrupted twice: not all orders have completed"));
                     }
                     (is_ending, deadline) = (true, Some(tokio::time::Instant::now() + DRAIN_AT_MOST));
                     traffic.stop();
@@ -226,7 +225,7 @@ impl Demo<'_> {
         self.display.show(&Moment { elapsed, rate, ledger, latest, floor: self.floor })
     }
 
-    /// Whether all went well.
+    /// Fails if any order was lost, was duplicated or failed.
     fn judge(&self) -> Result<(), Failure> {
         let (lost, duplicated, failed) =
             (self.ledger.missing(), self.ledger.duplicated(), self.ledger.failed());
@@ -239,7 +238,7 @@ impl Demo<'_> {
     }
 }
 
-/// The topic, made if it is not there.
+/// Returns the demo's topic, creating it if necessary.
 async fn topic(client: &Client) -> Result<Arc<Topic>, Failure> {
     let topics = client.list_topics(false).await?;
     if topics.iter().all(|topic| topic.name != TOPIC) {

@@ -1,5 +1,5 @@
-//! The nodes of a demo's cluster: processes of this program, each with a directory of its own. They end with this one, however
-//! that ends.
+//! Runs the nodes of a demo cluster as child processes of this program, each with its own directory. They exit with this process, however
+//! it ends.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Read};
@@ -20,48 +20,48 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::place::free_ports;
 
-/// Names of variables that would configure a node as somebody has configured another broker.
+/// The prefix of environment variables that are removed, so that a node does not inherit another broker's configuration.
 const VARIABLES: &str = "RINGMAIN_";
-/// How long the nodes may take to find each other.
+/// How long the nodes may take to form a cluster.
 const FOUNDED_WITHIN: Duration = Duration::from_secs(20);
-/// How long they may take to stop in order.
+/// How long the nodes may take to shut down gracefully.
 const STOPPED_WITHIN: Duration = Duration::from_secs(10);
 const LOOKED_AT_EVERY: Duration = Duration::from_millis(20);
-/// What is shown of the log of a node that did not start.
+/// How much of the log is shown for a node that failed to start.
 const LOG_BYTES_SHOWN: usize = 2_000;
 
-/// Some nodes.
+/// The nodes of a demo cluster.
 #[derive(Debug)]
 pub(super) struct Nodes {
     nodes: Vec<Node>,
-    /// Where they find each other.
+    /// The ports reserved for connections between the nodes.
     _ports: LoopbackPorts,
 }
 
-/// One of them.
+/// One node of a demo cluster.
 #[derive(Debug)]
 pub(super) struct Node {
     pub(super) id: NodeId,
     pub(super) native: SocketAddr,
-    /// None once it was ended here.
+    /// `None` once this process has terminated the node.
     process: Option<Child>,
 }
 
 impl Nodes {
-    /// Starts `count` nodes with directories below `root`, and waits until each serves.
+    /// Starts `count` nodes with directories under `root`, and waits until each is serving.
     ///
     /// # Errors
-    /// When one of them cannot be started; the others are ended.
+    /// Returns an error if a node cannot be started. The other nodes are then killed.
     pub(super) fn start(root: &Path, count: u32, driver: &str) -> Result<Self, Failure> {
         let ports = u16::try_from(count).map_err(io::Error::other).and_then(LoopbackPorts::reserve);
         let ports = ports.map_err(|error| cannot("find free ports", &error))?;
         let peers = (1..=count).zip(ports.addresses()).map(|(id, address)| format!("{id}@{address}"));
         let peers = peers.collect::<Vec<_>>().join(",");
         let mut nodes = Self { nodes: Vec::new(), _ports: ports };
-        // All at once: each has a disk to look at first.
+        // Start all nodes concurrently, because each first examines its disk.
         let mut starting = Vec::new();
         for id in 1..=count {
-            // Commands find the first one where they look for a broker, if that place is free.
+            // The first node uses the CLI's default broker address, if that is free.
             let native = if id == 1 { free_ports().0 } else { SocketAddr::from((Ipv4Addr::LOCALHOST, 0)) };
             let (mut process, log) = spawn(root, id, native, &peers, driver)?;
             starting.push((process.stdout.take(), log));
@@ -73,44 +73,44 @@ impl Nodes {
         Ok(nodes)
     }
 
-    /// Where clients connect: to any of them.
+    /// Returns the client addresses of all nodes, separated by commas.
     pub(super) fn brokers(&self) -> String {
         self.nodes.iter().map(|node| node.native.to_string()).collect::<Vec<_>>().join(",")
     }
 
-    /// All of them, also those that have ended.
+    /// Returns all nodes, including those that have exited.
     pub(super) fn all(&self) -> &[Node] {
         &self.nodes
     }
 
-    /// Whether too many have ended for the others to go on.
+    /// Returns whether so many nodes have exited that no majority remains.
     pub(super) fn have_ended(&mut self) -> bool {
         let running = self.nodes.iter_mut().filter_map(Node::is_running).filter(|is_running| *is_running);
         running.count() * 2 <= self.nodes.len()
     }
 
-    /// Ends one with SIGKILL, as a crash would.
+    /// Kills a node with SIGKILL to simulate a crash.
     ///
     /// # Errors
-    /// When it had ended already.
+    /// Returns an error if the node has already exited.
     pub(super) fn kill(&mut self, id: NodeId) -> Result<(), Failure> {
         let process = self.nodes.iter_mut().find(|node| node.id == id).and_then(|node| node.process.as_mut());
         let killed = process.ok_or_else(|| io::ErrorKind::NotFound.into()).and_then(Child::kill);
         killed.map_err(|error| cannot(&format!("kill node {id}"), &error))
     }
 
-    /// Stops them in order, as far as they run.
+    /// Gracefully stops the nodes that are still running.
     ///
     /// # Errors
-    /// When too many had ended before for the others to go on.
+    /// Returns an error if the cluster had already lost its majority.
     pub(super) fn stop(mut self) -> Result<(), Failure> {
         let had_ended = self.have_ended();
         for node in &mut self.nodes {
-            // The number of one that has ended may be another process's by now.
+            // The process id of a node that has exited may have been reused.
             if node.is_running() == Some(true)
                 && let Some(process) = node.process_id().and_then(|id| Pid::from_raw(id.cast_signed()))
             {
-                // It may end meanwhile; then there is nobody to tell.
+                // The node may have exited in the meantime, so ignore errors.
                 let _ = kill_process(process, Signal::TERM);
             }
         }
@@ -129,13 +129,13 @@ impl Nodes {
 }
 
 impl Node {
-    /// Its process, for people.
+    /// Returns the process id, for display.
     pub(super) fn process_id(&self) -> Option<u32> {
         self.process.as_ref().map(Child::id)
     }
 
     fn is_running(&mut self) -> Option<bool> {
-        // Who cannot be asked is as good as gone.
+        // A process whose status cannot be queried counts as exited.
         self.process.as_mut().map(|process| matches!(process.try_wait(), Ok(None)))
     }
 }
@@ -143,17 +143,17 @@ impl Node {
 impl Drop for Nodes {
     fn drop(&mut self) {
         for process in self.nodes.iter_mut().filter_map(|node| node.process.as_mut()) {
-            // It may have ended by itself; then there is nobody to tell.
+            // The process may already have exited, so ignore errors.
             let _ = process.kill();
             let _ = process.wait();
         }
     }
 }
 
-/// Waits until the nodes are one cluster.
+/// Waits until the nodes have formed a cluster.
 ///
 /// # Errors
-/// What keeps them apart, if that lasts.
+/// Returns the cluster's problems if they persist.
 pub(super) async fn wait_until_founded(client: &Client) -> Result<(), Failure> {
     let began = instant();
     loop {
@@ -169,7 +169,7 @@ pub(super) async fn wait_until_founded(client: &Client) -> Result<(), Failure> {
     }
 }
 
-/// Starts a node; gives the file that it logs to.
+/// Starts a node. Returns its process and the path of its log file.
 fn spawn(
     root: &Path,
     id: u32,
@@ -197,12 +197,12 @@ fn spawn(
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(file)
-        // Ctrl-C is for the demo, which lets what is on its way come to an end first.
+        // Ctrl-C must only reach the demo, which first lets in-flight orders complete.
         .process_group(0);
     Ok((command.spawn().map_err(failed)?, log))
 }
 
-/// Where a node says that it listens; none where it ends without a word.
+/// Reads a node's listen address from its stdout. Returns `None` if it exits without printing one.
 fn ready_address(stdout: ChildStdout) -> Option<SocketAddr> {
     let mut line = String::new();
     BufReader::new(stdout).read_line(&mut line).ok()?;
@@ -211,7 +211,7 @@ fn ready_address(stdout: ChildStdout) -> Option<SocketAddr> {
 
 fn did_not_start(id: NodeId, log: &Path) -> Failure {
     let mut text = String::new();
-    // Without its log there is only the fact.
+    // If the log cannot be read, report the failure without it.
     let _ = File::open(log).and_then(|mut file| file.read_to_string(&mut text));
     let text = text.trim();
     let from = text.char_indices().rev().nth(LOG_BYTES_SHOWN).map_or(0, |(at, _)| at);
@@ -222,10 +222,10 @@ fn cannot(what: &str, error: &io::Error) -> Failure {
     Failure::failed("environment", format!("cannot {what}: {error}"))
 }
 
-/// The directory of a cluster's demo: nothing but what such demos make may lie there.
+/// Locks the directory of a cluster demo, which may only contain files that such demos create.
 ///
 /// # Errors
-/// When another one runs there, or something else lies there.
+/// Returns an error if another demo is running there or the directory contains other files.
 pub(super) fn lock(root: &Path) -> Result<File, Failure> {
     let name = root.display();
     fs::create_dir_all(root).map_err(|error| cannot(&format!("make {name}"), &error))?;

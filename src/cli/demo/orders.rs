@@ -1,8 +1,8 @@
-//! The orders of the demo: made up, but the same for the same number, and known again when they come back.
+//! The demo's synthetic orders. Each is derived from its number and can be recognised when it is consumed.
 
 use serde::{Deserialize, Serialize};
 
-/// What is sold, and for how many cents.
+/// The products and their prices in cents.
 const DRINKS: &[(&str, u32)] = &[
     ("espresso", 220),
     ("flat white", 340),
@@ -10,15 +10,15 @@ const DRINKS: &[(&str, u32)] = &[
     ("iced tea", 310),
     ("hot chocolate", 390),
 ];
-/// How many customers there are: each is a key.
+/// The number of customers. Each customer is a record key.
 const CUSTOMERS: u64 = 500;
 
-/// One order, as it stands in a record.
+/// An order, as stored in a record's value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Order {
-    /// Tells the runs of the demo apart.
+    /// Identifies the demo run.
     pub(super) run: i64,
-    /// Counts the orders of a run.
+    /// The order's sequence number within the run.
     pub(super) order: u64,
     customer: String,
     drink: String,
@@ -27,7 +27,7 @@ pub(super) struct Order {
 }
 
 impl Order {
-    /// The order with that number.
+    /// Generates the order with the given number.
     pub(super) fn make(run: i64, order: u64) -> Self {
         let random = scramble(order);
         let (drink, cents) = DRINKS[(random % DRINKS.len() as u64) as usize];
@@ -36,34 +36,34 @@ impl Order {
         Self { run, order, customer, drink: drink.to_owned(), cups, cents: cups * cents }
     }
 
-    /// What keeps a customer's orders in order.
+    /// Returns the record key, which keeps a customer's orders in sequence.
     pub(super) fn key(&self) -> &str {
         &self.customer
     }
 
-    /// For people.
+    /// Returns a human-readable description.
     pub(super) fn words(&self) -> String {
         let Self { order, customer, drink, cups, cents, .. } = self;
         format!("order {order}, {customer}: {cups} x {drink}, {}.{:02}", cents / 100, cents % 100)
     }
 
-    /// As it stands in a record.
+    /// Serializes the order as a record value.
     pub(super) fn to_json(&self) -> String {
         serde_json::to_string(self).expect("an order has text for keys")
     }
 
-    /// Whether the value is an order of any run.
+    /// Returns whether the value is an order of any run.
     pub(super) fn is_one(value: &[u8]) -> bool {
         serde_json::from_slice::<Self>(value).is_ok()
     }
 
-    /// An order of this run, if the value is one.
+    /// Parses the value, if it is an order of the given run.
     pub(super) fn recognise(run: i64, value: &[u8]) -> Option<Self> {
         serde_json::from_slice(value).ok().filter(|order: &Self| order.run == run)
     }
 }
 
-/// Spreads numbers that follow each other (the finaliser of splitmix64).
+/// Scatters consecutive numbers (the finaliser of splitmix64).
 fn scramble(number: u64) -> u64 {
     let mut bits = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
     bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

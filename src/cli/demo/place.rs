@@ -1,4 +1,4 @@
-//! Where the demo's broker keeps its data and listens, so that nothing of it is left behind and nothing else is in the way.
+//! Chooses the data directory and ports of the demo's broker, so that it leaves nothing behind and conflicts with nothing.
 
 use std::fs::{self, File};
 use std::net::{SocketAddr, TcpListener};
@@ -11,38 +11,38 @@ use ringmain_server::serve::ServeError;
 use super::nodes;
 use crate::cli::serve::{NATIVE_DEFAULT, NATIVE_SHARDS_DEFAULT, failure_of};
 
-/// Where data lies unless the user says where.
+/// The default data directory.
 const DIRECTORY: &str = "./.ringmain-demo";
-/// The same of several nodes.
+/// The default data directory for several nodes.
 const DIRECTORY_OF_NODES: &str = "./.ringmain-demo-nodes";
 
-/// The data directory; what nobody chose is removed in the end, also when the demo fails.
+/// The demo's data directory. Unless the user chose it, it is removed on drop, even if the demo fails.
 #[derive(Debug)]
 pub(super) struct Place {
     directory: PathBuf,
     is_chosen: bool,
-    /// Held where the brokers hold only what lies below.
+    /// The lock on the parent directory of a cluster, whose nodes only lock their own subdirectories.
     _lock: Option<File>,
 }
 
 impl Place {
-    /// `chosen`, or an empty directory of the demo's own.
+    /// Uses `chosen`, or else an empty default directory.
     ///
     /// # Errors
-    /// When another demo is running there, or the directory holds something else.
+    /// Returns an error if another demo is running there or the directory contains other files.
     pub(super) fn choose(chosen: Option<&Path>) -> Result<Self, Failure> {
         let place = match chosen {
             Some(directory) => Self { directory: directory.to_owned(), is_chosen: true, _lock: None },
             None => Self { directory: PathBuf::from(DIRECTORY), is_chosen: false, _lock: None },
         };
         if !place.is_chosen && place.directory.exists() {
-            // Left behind by a demo that was killed, or in use by one that runs.
+            // Either left behind by a killed demo or in use by a running one.
             let lock = DataDirectory::lock(&place.directory)
                 .map_err(|error| failure_of(&ServeError::locking(&place.directory, error)));
             match lock {
                 Ok(lock) => drop(lock),
                 Err(failure) => {
-                    // Not ours to remove.
+                    // The directory is not ours, so it must not be removed.
                     std::mem::forget(place);
                     return Err(failure);
                 }
@@ -52,15 +52,15 @@ impl Place {
         Ok(place)
     }
 
-    /// The same for several nodes, each of which has a directory below.
+    /// Chooses the directory for several nodes, each of which gets a subdirectory.
     ///
     /// # Errors
-    /// When another demo is running there, or the directory holds something else.
+    /// Returns an error if another demo is running there or the directory contains other files.
     pub(super) fn choose_for_nodes(chosen: Option<&Path>) -> Result<Self, Failure> {
         let directory = chosen.unwrap_or(Path::new(DIRECTORY_OF_NODES)).to_owned();
         let mut lock = nodes::lock(&directory)?;
         if chosen.is_none() {
-            // Left behind by a demo that was killed.
+            // Remove anything left behind by a killed demo.
             clear(&directory)?;
             lock = nodes::lock(&directory)?;
         }
@@ -72,13 +72,13 @@ impl Place {
         &self.directory
     }
 
-    /// The nearest directory around it that exists: on the same disk.
+    /// Returns the directory or its nearest existing ancestor, which is on the same disk.
     pub(super) fn existing(&self) -> PathBuf {
         let named = self.directory.ancestors().filter(|path| !path.as_os_str().is_empty());
         named.into_iter().find(|path| path.is_dir()).map_or_else(|| PathBuf::from("."), Path::to_owned)
     }
 
-    /// Whether the data stays there.
+    /// Returns whether the data is kept after the demo.
     pub(super) fn is_kept(&self) -> bool {
         self.is_chosen
     }
@@ -94,13 +94,13 @@ fn clear(directory: &Path) -> Result<(), Failure> {
 impl Drop for Place {
     fn drop(&mut self) {
         if !self.is_chosen {
-            // What is left is removed by the next demo.
+            // The next demo removes anything that is left.
             let _ = fs::remove_dir_all(&self.directory);
         }
     }
 }
 
-/// Where the broker listens, and its shards: the usual ports, or any where these are taken.
+/// Returns the broker's address and base shard port: the defaults, or ephemeral ports if those are taken.
 pub(super) fn free_ports() -> (SocketAddr, Option<u16>) {
     match TcpListener::bind(NATIVE_DEFAULT) {
         Ok(_) => (NATIVE_DEFAULT, Some(NATIVE_SHARDS_DEFAULT)),

@@ -15,13 +15,13 @@ use tokio::time::MissedTickBehavior;
 
 use super::orders::Order;
 
-/// Between two rounds of sending.
+/// The interval between rounds of sending.
 const ROUND: Duration = Duration::from_millis(1);
 
-/// What happens, in the order in which it did.
+/// A traffic event. Events are delivered in the order in which they occurred.
 #[derive(Debug)]
 pub(super) enum Event {
-    /// An order is on its way.
+    /// An order was sent.
     Sent {
         order: u64,
         at: Instant,
@@ -31,7 +31,7 @@ pub(super) enum Event {
         partition: PartitionIndex,
         at: Instant,
     },
-    /// It has no outcome, or was refused.
+    /// An order was rejected, or its outcome is unknown.
     Failed {
         order: u64,
         error: String,
@@ -43,26 +43,26 @@ pub(super) enum Event {
         offset: Offset,
         at: Instant,
     },
-    /// Nothing can be read any more.
+    /// The consumer has failed.
     ReadingFailed {
         error: String,
     },
-    /// Nothing more is sent.
+    /// The producer has finished.
     Ended,
 }
 
-/// Traffic that goes on until it is told to stop.
+/// A producer and a consumer that run until stopped.
 pub(super) struct Traffic {
     events: UnboundedReceiver<Event>,
-    /// Dropped, it stops the sending.
+    /// Dropping this stops the producer.
     stop: Option<oneshot::Sender<()>>,
 }
 
 impl Traffic {
-    /// Begins to read at the ends of the partitions, and then to send.
+    /// Starts consuming at the end of each partition, then starts producing.
     ///
     /// # Errors
-    /// When the consumer cannot be assigned.
+    /// Returns an error if the partitions cannot be assigned to the consumer.
     pub(super) async fn start(client: &Client, topic: &Topic, run: i64, rate: u32) -> Result<Self, Failure> {
         let consumer = client.consumer(ConsumerConfig::default());
         let partitions: Vec<_> =
@@ -99,18 +99,18 @@ impl Traffic {
         Ok(Self { events, stop: Some(stop) })
     }
 
-    /// The next event; `None` once there can be no more.
+    /// Returns the next event, or `None` if there will be no more.
     pub(super) async fn next(&mut self) -> Option<Event> {
         self.events.recv().await
     }
 
-    /// Sends no more; what is on its way still has its events.
+    /// Stops producing. In-flight orders still generate their events.
     pub(super) fn stop(&mut self) {
         self.stop = None;
     }
 }
 
-/// Sends orders until it is told to stop, then waits until each has its outcome.
+/// Sends orders until stopped, then waits for the outcome of each.
 async fn send(
     producer: Producer,
     topic: Arc<str>,
@@ -134,7 +134,7 @@ async fn send(
             order += 1;
         }
     }
-    // Outcomes, failures too, are told one by one.
+    // Outcomes, including failures, are reported per order.
     let _ = producer.flush().await;
     tell(&events, Event::Ended);
 }
@@ -170,7 +170,7 @@ async fn send_one(producer: &Producer, topic: &str, order: &Order, events: &Unbo
     }
 }
 
-/// Nobody listens once the demo is over.
+/// Sends an event, ignoring errors: the receiver is gone once the demo has ended.
 fn tell(events: &UnboundedSender<Event>, event: Event) {
     let _ = events.send(event);
 }

@@ -1,4 +1,4 @@
-//! `generate certificates`: files for TLS. What is there and in use stays: whoever comes again wants more of the same.
+//! `generate certificates`: writes TLS certificates and keys. Files in use are kept, so a later run extends the same setup.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, ErrorKind, Write};
@@ -16,7 +16,7 @@ use ringmain_tls::issue::{Authority, Holder, Host, Issued};
 use ringmain_wire::ids::NodeId;
 use serde::Serialize;
 
-/// A client's certificate that ends sooner is made anew.
+/// A client certificate that expires in fewer days is reissued.
 const CLIENT_DAYS_MIN: u64 = 30;
 
 #[derive(Debug, Args)]
@@ -29,22 +29,22 @@ It writes ca.pem, which clients are to trust, node.pem and node.key for the brok
 run makes the authority. Further ones use it again: with the same names they renew the broker's certificate, with --node N they write
 node-N.pem and node-N.key for another one.")]
 pub(in crate::cli) struct CertificatesArguments {
-    /// Directory for the files; made if it is not there.
+    /// Directory for the files; created if it does not exist.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
-    /// Names and addresses at which clients find the broker.
+    /// Host names and addresses that clients use to reach the broker.
     #[arg(long, value_name = "NAME,…", value_delimiter = ',', value_parser = Host::parse, default_value = "localhost,127.0.0.1,::1")]
     names: Vec<Host>,
-    /// Number of the node in its cluster, which other nodes believe it by its certificate.
+    /// Id of the node in its cluster, which the certificate proves to other nodes.
     #[arg(long, value_name = "N", value_parser = parse_node)]
     node: Option<NodeId>,
     /// How long the certificates are valid.
-    // Apple's programs take none for more than 825 days.
+    // Apple's software rejects certificates that are valid for more than 825 days.
     #[arg(long, value_name = "DAYS", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=825))]
     days: u32,
 }
 
-/// What was written, or was there. Fields may only be added: programs read them.
+/// The files that were written or already existed. Programs parse it, so fields may only be added.
 #[derive(Debug, Serialize)]
 struct CertificatesDocument {
     files: Vec<FileDocument>,
@@ -58,7 +58,7 @@ struct FileDocument {
     what: &'static str,
 }
 
-/// Writes them, and says which is which.
+/// Writes the files and prints the purpose of each.
 pub(super) fn run(arguments: &CertificatesArguments, format: Format) -> Result<(), Failure> {
     let document = write(arguments, now().into())?;
     match format {
@@ -84,7 +84,7 @@ fn words(arguments: &CertificatesArguments, document: &CertificatesDocument) -> 
 }
 
 impl CertificatesArguments {
-    /// The broker's files are called so, without their ends.
+    /// Returns the name of the broker's files, without extension.
     fn node_file(&self) -> String {
         self.node.map_or_else(|| "node".to_owned(), |node| format!("node-{node}"))
     }
@@ -102,19 +102,19 @@ impl Pair {
         Self { certificate: path(".pem"), key: path(".key") }
     }
 
-    /// What the certificate says that is there; nothing where there is none.
+    /// Reads the existing certificate. Returns `None` if there is none.
     fn read(&self) -> Result<Option<Certificate>, Failure> {
         let Some(text) = read(&self.certificate)? else { return Ok(None) };
         match Certificate::read_pem(&text) {
             Some(certificate) => Ok(Some(certificate)),
             None => {
-                Err(refused(&self.certificate, "it is there, and is no certificate")
+                Err(refused(&self.certificate, "it exists but is not a certificate")
                     .hint("use another --out"))
             }
         }
     }
 
-    /// Writes both, the key first: a broker that looks in between goes on with the old ones.
+    /// Writes the key and then the certificate. A broker that reloads in between keeps using the old pair.
     fn write(&self, issued: &Issued) -> Result<(), Failure> {
         replace(&self.key, &issued.key, 0o600)?;
         replace(&self.certificate, &issued.certificate, 0o644)
@@ -167,7 +167,7 @@ fn write(arguments: &CertificatesArguments, now: Moment) -> Result<CertificatesD
     Ok(CertificatesDocument { files })
 }
 
-/// A certificate is renewed, not given to another host: clients of the first would refuse it.
+/// Checks that an existing certificate is renewed for the same hosts. Otherwise clients of the original host would reject it.
 fn check_former(broker: &Pair, former: Option<&Certificate>, hosts: &[Host]) -> Result<(), Failure> {
     let Some(former) = former else { return Ok(()) };
     let mut asked: Vec<String> = hosts.iter().map(Host::to_string).collect();
@@ -182,7 +182,7 @@ fn check_former(broker: &Pair, former: Option<&Certificate>, hosts: &[Host]) -> 
     Err(refused(&broker.certificate, &words).hint(hint))
 }
 
-/// The authority of before, or a new one where there is none; and whether it is new.
+/// Loads the existing certificate authority or creates one. Also returns whether it is new.
 fn authority(root: &Pair, now: Moment) -> Result<(Authority, bool), Failure> {
     let authority = match (read(&root.certificate)?, read(&root.key)?) {
         (None, None) => {
@@ -195,12 +195,12 @@ fn authority(root: &Pair, now: Moment) -> Result<(Authority, bool), Failure> {
             Authority::read(&certificate, &key).map_err(|problem| refused(&root.certificate, &problem))
         }
         (Some(_), None) => {
-            Err(refused(&root.key, "it is missing, and only it makes further certificates of ca.pem"))
+            Err(refused(&root.key, "it is missing, and is needed to issue further certificates from ca.pem"))
         }
         (None, Some(_)) => Err(refused(&root.certificate, "it is missing, and its key is there")),
     };
     let authority = authority.map_err(|failure| {
-        failure.hint("put back what belongs there, or use another --out for a new authority")
+        failure.hint("restore the original file, or use another --out for a new authority")
     })?;
     if authority.until() <= now {
         let words = format!("the authority has expired on {}", authority.until());
@@ -220,11 +220,11 @@ fn read(path: &Path) -> Result<Option<Vec<u8>>, Failure> {
     }
 }
 
-/// Puts a new file in the place of the old one, in one step.
+/// Replaces a file atomically.
 fn replace(path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
     let beside = path.with_extension("new");
     let write = || {
-        // One that an earlier run has left may have another mode.
+        // A file left by an earlier run may have a different mode.
         match fs::remove_file(&beside) {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             _ => {}

@@ -1,9 +1,9 @@
-//! A dashboard for Grafana, made of a table of panels.
+//! Generates a Grafana dashboard from a table of panels.
 
 use serde_json::{Value, json};
 
-/// A chart: its title, the unit of its values, and what is drawn. Every node of a cluster tells the same of topics and groups, so
-/// that is not added up over nodes.
+/// A chart with its title, unit and queries. Every node of a cluster reports the same topic and group metrics, so those are not summed over
+/// nodes.
 struct Panel {
     title: &'static str,
     unit: &'static str,
@@ -50,7 +50,7 @@ const PANELS: &[Panel] = &[
         )],
     },
     Panel {
-        title: "Requests held back a second",
+        title: "Requests held back per second",
         unit: "cps",
         lines: &[
             ("sum(rate(ringmain_produces_held_back_total{instance=~\"$instance\"}[$over]))", "producers"),
@@ -62,7 +62,7 @@ const PANELS: &[Panel] = &[
         ],
     },
     Panel {
-        title: "HTTP requests a second",
+        title: "HTTP requests per second",
         unit: "reqps",
         lines: &[(
             "sum by (route, code) (rate(ringmain_http_request_duration_seconds_count{instance=~\"$instance\"}[$over]))",
@@ -91,7 +91,7 @@ const PANELS: &[Panel] = &[
         )],
     },
     Panel {
-        title: "Log beside its limit",
+        title: "Log size relative to its limit",
         unit: "percentunit",
         lines: &[(
             "ringmain_log_bytes{instance=~\"$instance\"} / ringmain_log_limit_bytes",
@@ -107,7 +107,7 @@ const PANELS: &[Panel] = &[
         )],
     },
     Panel {
-        title: "Connections beside their limits",
+        title: "Connections relative to their limits",
         unit: "percentunit",
         lines: &[
             (
@@ -146,7 +146,7 @@ const PANELS: &[Panel] = &[
         ],
     },
     Panel {
-        title: "Copies that leave the in-sync set, by leader",
+        title: "Replicas that leave the in-sync set, by leader",
         unit: "short",
         lines: &[(
             "sum by (instance) (increase(ringmain_copies_left_sync_total{instance=~\"$instance\"}[$over]))",
@@ -154,7 +154,7 @@ const PANELS: &[Panel] = &[
         )],
     },
     Panel {
-        title: "Nodes that are not reached, or hear too few others",
+        title: "Nodes that are unreachable or without a quorum",
         unit: "short",
         lines: &[
             ("max(ringmain_nodes_unreachable{instance=~\"$instance\"})", "not reached"),
@@ -171,12 +171,12 @@ const PANELS: &[Panel] = &[
     },
 ];
 
-/// Columns of Grafana's grid, and panels side by side.
+/// The grid layout: Grafana's number of columns, panels per row, and panel height.
 const GRID_COLUMNS: usize = 24;
 const SIDE_BY_SIDE: usize = 3;
 const PANEL_ROWS: usize = 8;
 
-/// The dashboard as JSON.
+/// Returns the dashboard as JSON.
 pub(super) fn text() -> String {
     let panels: Vec<Value> = PANELS.iter().enumerate().map(|(place, panel)| chart(place, panel)).collect();
     let source =
@@ -191,7 +191,7 @@ pub(super) fn text() -> String {
         "includeAll": true,
         "current": { "text": "All", "value": "$__all" },
     });
-    // Prometheus scrapes once a minute unless told otherwise, and a rate needs two points. Grafana's own choice has one then.
+    // Prometheus scrapes once a minute by default, and a rate needs two samples. Grafana's default interval would contain only one.
     let over = json!({
         "name": "over",
         "label": "Rates over",

@@ -1,4 +1,4 @@
-//! `ringmain generate …`: files for the tools around a broker.
+//! `ringmain generate …`: generates monitoring configuration and TLS certificates for a broker.
 
 mod certificates;
 mod dashboard;
@@ -22,7 +22,7 @@ pub(super) enum GenerateVerb {
     /// Print alerting rules for Prometheus.
     #[command(after_help = "Example:\n  ringmain generate prometheus-rules > ringmain-rules.yaml")]
     PrometheusRules,
-    /// Print what Prometheus needs to scrape brokers.
+    /// Print a Prometheus configuration that scrapes brokers.
     PrometheusConfig(ConfigArguments),
     /// Write certificates and keys for TLS.
     Certificates(CertificatesArguments),
@@ -31,21 +31,21 @@ pub(super) enum GenerateVerb {
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  ringmain generate prometheus-config 10.0.0.1:8080 10.0.0.2:8080")]
 pub(super) struct ConfigArguments {
-    /// Where the brokers serve HTTP.
+    /// HTTP addresses of the brokers.
     #[arg(value_name = "ADDR", default_value = "127.0.0.1:8080", value_parser = parse_target)]
     targets: Vec<String>,
-    /// They take TLS, with certificates of the authority in this file.
+    /// Scrape over TLS, trusting the certificate authority in this file.
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// They ask for a login: Prometheus is this user.
+    /// User name with which Prometheus authenticates.
     #[arg(long, value_name = "NAME", requires = "password_file")]
     user: Option<String>,
-    /// The file, on Prometheus's host, with the password of that one.
+    /// File on the Prometheus host that contains this user's password.
     #[arg(long, value_name = "FILE", requires = "user")]
     password_file: Option<PathBuf>,
 }
 
-/// Makes one of them.
+/// Runs a `generate` subcommand.
 pub(super) fn run(verb: &GenerateVerb, format: Format) -> Result<(), Failure> {
     match verb {
         GenerateVerb::GrafanaDashboard => write_text(&dashboard::text()),
@@ -56,9 +56,9 @@ pub(super) fn run(verb: &GenerateVerb, format: Format) -> Result<(), Failure> {
 }
 
 fn scrape_config(ConfigArguments { targets, ca, user, password_file }: &ConfigArguments) -> String {
-    // Else each node of a cluster would tell of all its topics and groups, and dashboards of others would add that up.
+    // Otherwise every node would report all topics and groups of the cluster, and third-party dashboards would sum the duplicates.
     let once = if targets.len() > 1 { "    params:\n      cluster: [once]\n" } else { "" };
-    // A string of JSON is one of YAML.
+    // A JSON string is also a valid YAML string.
     let path = |path: &Path| serde_json::Value::from(path.to_string_lossy());
     let tls = ca.as_deref().map_or_else(String::new, |ca| {
         format!("    scheme: https\n    tls_config:\n      ca_file: {}\n", path(ca))
@@ -74,7 +74,7 @@ fn scrape_config(ConfigArguments { targets, ca, user, password_file }: &ConfigAr
     )
 }
 
-/// A host and a port, which need no escapes where they are printed.
+/// Parses a host and port, accepting only characters that need no escaping in the output.
 fn parse_target(text: &str) -> Result<String, String> {
     let is_plain = text.chars().all(|letter| letter.is_ascii_alphanumeric() || "-._:[]".contains(letter));
     let port = text.rsplit_once(':').and_then(|(host, port)| (!host.is_empty()).then_some(port));

@@ -1,4 +1,4 @@
-//! What `ringmain serve` is told about other nodes.
+//! The cluster flags and settings of `ringmain serve`.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -24,23 +24,23 @@ pub(super) struct ClusterArguments {
     /// taken or --native is not the default].
     #[arg(long, value_name = "ADDR|off", value_parser = checked("listen.rpc"))]
     rpc: Option<String>,
-    /// With an empty data directory: join the cluster, or the single node, that listens for others there. A member asks there for nodes
-    /// that it cannot reach.
+    /// With an empty data directory: join the cluster, or the single node, at these RPC addresses. An existing member uses them to look up
+    /// nodes that it cannot reach.
     #[arg(long, value_name = "ADDR,…", value_parser = checked("node.join"))]
     join: Option<String>,
-    /// The nodes that found a cluster together, and where they are found; give all of them the same list.
+    /// Initial nodes of the cluster with their addresses; give all of them the same list.
     #[arg(long, value_name = "ID@ADDR,…", value_parser = checked("node.peers"))]
     peers: Option<String>,
-    /// What fails together with this node, such as a rack or a zone: copies of a partition go to different ones.
+    /// Failure domain of this node, such as a rack or a zone: replicas of a partition are placed in different ones.
     #[arg(long, value_name = "NAME", value_parser = checked("node.rack"))]
     rack: Option<String>,
-    /// As `cluster recover` does, for this node and this start only: go on without data directories that are lost for good.
+    /// Like `cluster recover`, for this node and this run only: continue without data directories that are permanently lost.
     #[arg(long)]
     accept_loss: bool,
 }
 
 impl ClusterArguments {
-    /// What may have been given, by name of the setting.
+    /// Returns the flag values, each with the name of its setting.
     pub(super) const fn flags(&self) -> [(&'static str, &Option<String>); 4] {
         [
             ("listen.rpc", &self.rpc),
@@ -50,7 +50,7 @@ impl ClusterArguments {
         ]
     }
 
-    /// A broker with these options, and what it has to do with other nodes.
+    /// Builds the broker setup from `options` and the cluster settings.
     pub(super) fn setup(&self, options: ServeOptions, values: &Values) -> Result<Setup, Failure> {
         let cluster = of(values, options.node)?;
         let takes_any_id = !values.is_set("node.id") && values.text("node.peers").is_none();
@@ -77,35 +77,35 @@ impl ClusterArguments {
     }
 }
 
-/// The DNS name in `--rpc`, else the advertised one. Nodes in `--peers` have their names from there.
+/// Returns the DNS name in `--rpc`, or else the advertised one. Returns `None` with `--peers`, which already names the nodes.
 fn own_name(values: &Values, advertised: Option<&str>) -> Option<String> {
     let rpc = values.text("listen.rpc").and_then(|address| address.rsplit_once(':')).map(|(host, _)| host);
     let name = rpc.into_iter().chain(advertised).find(|host| ip_of(host).is_none() && !is_here(host));
     name.filter(|_| values.text("node.peers").is_none()).map(str::to_owned)
 }
 
-/// A node that listens for others.
+/// The configuration of a node that accepts connections from other nodes.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Cluster {
-    /// Where it does.
+    /// The RPC listen address.
     pub(super) rpc: SocketAddr,
-    /// Nobody has said where.
+    /// Whether any port may be used instead, because no address was configured.
     pub(super) or_any_port: bool,
-    /// At which they find it, if it is told.
+    /// The host at which other nodes reach this one, if configured.
     host: Option<String>,
-    /// Those with which it founds a cluster.
+    /// The other initial nodes of the cluster.
     pub(super) peers: Vec<PeerAddress>,
-    /// Those that it asks to let it join.
+    /// The addresses to send join requests to.
     join: Vec<(String, u16)>,
 }
 
 impl Cluster {
-    /// Whether it is told of any.
+    /// Returns whether any other node is configured.
     fn has_others(&self) -> bool {
         !self.peers.is_empty() || !self.join.is_empty()
     }
 
-    /// Whether all of them are on this host, as far as their addresses tell.
+    /// Returns whether all other nodes are on this host, judging by their addresses.
     fn is_on_one_host(&self) -> bool {
         self.hosts().all(is_here)
     }
@@ -118,10 +118,10 @@ impl Cluster {
     }
 }
 
-/// What node `node` has to do with others; none where it listens for none.
+/// Returns the cluster configuration of `node`, or `None` if it has no RPC listener.
 ///
 /// # Errors
-/// When a setting is not what it should be.
+/// Returns an error if a setting is invalid.
 pub(super) fn of(values: &Values, node: NodeId) -> Result<Option<Cluster>, Failure> {
     let (own, peers): (Vec<_>, Vec<_>) =
         values.get("node.peers", parse_peers)?.into_iter().partition(|peer| peer.node == node);
@@ -149,7 +149,7 @@ pub(super) fn of(values: &Values, node: NodeId) -> Result<Option<Cluster>, Failu
         (Some(None), _) => return Ok(None),
         (Some(Some(rpc)), _) => rpc,
         (None, Some(own)) => own.to_string().parse().unwrap_or_else(|_| loopback(own.port)),
-        // Brokers of tests and second ones on a host leave the usual port to the first.
+        // Test brokers and additional brokers on a host leave the default port to the first one.
         (None, None)
             if peers.is_empty()
                 && values.get("listen.native", parse_address)?.port() != NATIVE_DEFAULT.port() =>
@@ -162,7 +162,8 @@ pub(super) fn of(values: &Values, node: NodeId) -> Result<Option<Cluster>, Failu
     Ok(Some(Cluster { rpc, or_any_port, host: own.map(|own| own.host), peers, join }))
 }
 
-/// Why a node that is told of no others does not listen for any: whoever joined it would get what clients have to log in for.
+/// Returns the reason, if any, why a standalone node opens no RPC listener: a node that joined would get data that clients must
+/// authenticate for.
 fn why_deaf(values: &Values) -> Result<Option<&'static str>, Failure> {
     let (tls, demand) = (tls::of(values)?, values.get("listen.auth", parse_demand)?);
     let knows_nodes = tls.as_ref().is_some_and(|tls| tls.node_authorities.is_some());
@@ -180,8 +181,8 @@ fn why_deaf(values: &Values) -> Result<Option<&'static str>, Failure> {
     })
 }
 
-/// The host at which Kafka clients of the whole cluster are sent to a node that listens for them at `kafka`. Every node names it
-/// alike, or clients would take it for several. None where the node is alone.
+/// Returns the host that the whole cluster advertises for a node whose Kafka listener is at `kafka`, or `None` for a standalone node. All
+/// nodes must advertise the same host, or clients would see several brokers.
 ///
 /// # Errors
 /// As [`of`].
@@ -197,11 +198,11 @@ pub(super) fn kafka_host(
         return Ok(Some(kafka.ip().to_string()));
     }
     let own = values.get("node.peers", parse_peers)?.into_iter().find(|peer| peer.node == node);
-    // An address with colons stands in brackets only where a port follows.
+    // An IPv6 address is bracketed only when a port follows.
     Ok(own.map(|own| own.host.trim_matches(['[', ']']).to_owned()))
 }
 
-/// Whether other nodes run on this host, as far as their addresses tell.
+/// Returns whether other nodes run on this host, judging by their addresses.
 ///
 /// # Errors
 /// As [`of`].
@@ -218,7 +219,7 @@ const fn loopback(port: u16) -> SocketAddr {
     SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port)
 }
 
-/// What is less than somebody may expect who gives these settings.
+/// Returns warnings about cluster settings that may not do what the user expects.
 pub(super) fn warnings(values: &Values, node: NodeId) -> Result<Vec<String>, Failure> {
     let rpc = values.spoken("listen.rpc");
     let Some(cluster) = of(values, node)? else {
@@ -233,7 +234,7 @@ pub(super) fn warnings(values: &Values, node: NodeId) -> Result<Vec<String>, Fai
     if !address.ip().is_loopback() {
         if !Guarded::of(values)?.nodes {
             warnings.push(format!(
-                "{rpc} {address}: whoever reaches that address may join, or pass for another node"
+                "{rpc} {address}: anyone who can reach that address may join, or impersonate another node"
             ));
         }
     } else if !cluster.is_on_one_host() {
@@ -241,7 +242,7 @@ pub(super) fn warnings(values: &Values, node: NodeId) -> Result<Vec<String>, Fai
         warnings.push(format!("{rpc} {address}: nodes on other hosts do not reach it; use --rpc {wide}"));
     }
     let kafka = values.get("listen.kafka", parse_address_or_off)?.filter(|kafka| kafka.ip().is_loopback());
-    // The address that clients are told may be that of a proxy, which they would pass by if this port were open.
+    // The advertised address may be a proxy's, which clients could bypass if this port were open.
     let is_out_of_reach = values.text("listen.advertise").is_none() && !cluster.is_on_one_host();
     if let Some(kafka) = kafka.filter(|_| is_out_of_reach) {
         let (spoken, wide) =
@@ -299,7 +300,7 @@ mod tests {
         assert_eq!(told("", "2@127.0.0.1:5,3@localhost:6,4@[::1]:7").len(), 0);
         assert!(told("", "2@broker-2")[0].ends_with("use --rpc 0.0.0.0:33092"));
         assert!(told("", "2@broker-2")[1].ends_with("use --kafka 0.0.0.0:9092"));
-        assert!(told("0.0.0.0:5", "2@broker-2")[0].contains("may join, or pass for another node"));
+        assert!(told("0.0.0.0:5", "2@broker-2")[0].contains("may join, or impersonate another node"));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! How consumer groups are coordinated, by the flags and settings of a broker.
+//! The flags and settings for consumer group coordination.
 
 use clap::Args;
 use ringmain_commands::failure::Failure;
@@ -11,7 +11,7 @@ use crate::cli::config::keys::{parse_heartbeat_interval, parse_members, parse_sp
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Consumer groups")]
 pub(super) struct GroupArguments {
-    /// How long a new group waits for further consumers before it shares partitions out [default: 3s].
+    /// How long a new group waits for further consumers before it assigns partitions [default: 3s].
     #[arg(long, value_name = "TIME", value_parser = checked("group.rebalance_delay"))]
     group_rebalance_delay: Option<String>,
     /// Shortest session timeout that a consumer may ask for [default: 6s].
@@ -23,19 +23,19 @@ pub(super) struct GroupArguments {
     /// How often consumers with group.protocol=consumer send heartbeats [default: 5s].
     #[arg(long, value_name = "TIME", value_parser = checked("group.consumer_heartbeat_interval"))]
     group_consumer_heartbeat_interval: Option<String>,
-    /// After so much silence others get such a consumer's partitions [default: 45s].
+    /// Time without a heartbeat after which such a consumer's partitions are reassigned [default: 45s].
     #[arg(long, value_name = "TIME", value_parser = checked("group.consumer_session_timeout"))]
     group_consumer_session_timeout: Option<String>,
     /// Largest number of consumers in a group [default: 10000].
     #[arg(long, value_name = "N", value_parser = checked("group.size_max"))]
     group_size_max: Option<String>,
-    /// How long committed offsets are kept that no consumer needs [default: 7d].
+    /// How long unused committed offsets are retained [default: 7d].
     #[arg(long, value_name = "TIME", value_parser = checked("group.offsets_retention"))]
     group_offsets_retention: Option<String>,
 }
 
 impl GroupArguments {
-    /// What may have been given, by name of the setting.
+    /// Returns the flag values, each with the name of its setting.
     pub(super) const fn flags(&self) -> [(&'static str, &Option<String>); 7] {
         [
             ("group.rebalance_delay", &self.group_rebalance_delay),
@@ -49,10 +49,10 @@ impl GroupArguments {
     }
 }
 
-/// The settings of all coordinators.
+/// Returns the settings for all group coordinators.
 ///
 /// # Errors
-/// When no session timeout is both long and short enough, or when consumers would count as gone between two heartbeats.
+/// Returns an error if the minimum session timeout exceeds the maximum, or if sessions would expire between two heartbeats.
 pub(super) fn of(values: &Values) -> Result<GroupSettings, Failure> {
     let settings = GroupSettings {
         initial_rebalance_delay: values.get("group.rebalance_delay", parse_span)?,

@@ -1,4 +1,4 @@
-//! What `ringmain serve` is told to listen on: no two listeners can have the same port.
+//! Checks that no two listeners of `ringmain serve` use the same port.
 
 use std::net::SocketAddr;
 
@@ -11,11 +11,11 @@ use super::cluster::{self, Cluster};
 use crate::cli::config::Values;
 use crate::cli::config::addresses::parse_address_or_off;
 
-/// Whether node `node` can listen wherever it is told to. The kernel may give two listeners of one process the same port, and then
-/// each gets a part of the clients of both.
+/// Checks that the listeners of `node` do not overlap. The kernel may let two listeners of one process bind the same port, and each would
+/// then get some of the other's clients.
 ///
 /// # Errors
-/// When two are told to have the same port, or a setting is not what it should be.
+/// Returns an error if two listeners have the same port or a setting is invalid.
 pub(super) fn check(
     values: &Values,
     node: NodeId,
@@ -28,7 +28,7 @@ pub(super) fn check(
         let own = |shard: u16| ("listen.native_shards", SocketAddr::new(native.ip(), base + shard));
         listeners.extend((0..shards).map(own));
     }
-    // Where nobody has set them, they take another port.
+    // Listeners that are not set explicitly fall back to another port.
     for name in
         ["listen.kafka", "listen.kafka_tls", "listen.http"].into_iter().filter(|name| values.is_set(name))
     {

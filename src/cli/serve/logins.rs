@@ -1,4 +1,4 @@
-//! Who clients are, and for how long, by the flags and settings of a broker.
+//! The flags and settings for client authentication and session lifetime.
 
 use core::time::Duration;
 
@@ -15,29 +15,28 @@ use crate::cli::config::periods::parse_lifetime;
 
 #[derive(Debug, Args)]
 pub(super) struct LoginArguments {
-    /// Whether clients can log in, or have to before they are served anything; a cluster enforces the strictest mode of its nodes
-    /// [default: off].
+    /// Whether clients may authenticate, or must before they are served; a cluster enforces the strictest mode of its nodes [default: off].
     #[arg(long, value_name = "off|optional|required", value_parser = checked("listen.auth"))]
     auth: Option<String>,
-    /// Serve clients without logins and permissions, whatever the cluster requires: the way back for a locked-out operator. All client
-    /// ports have to be on loopback.
+    /// Serve clients without authentication or ACLs, whatever the cluster requires, so that a locked-out operator can regain access. All
+    /// client ports must be on loopback.
     #[arg(long)]
     auth_bypass: bool,
-    /// After what time Kafka clients have to log in again, a minute or more [default: off].
+    /// Time after which Kafka clients must reauthenticate, a minute or more [default: off].
     #[arg(long, value_name = "TIME|off", value_parser = checked("listen.login_lifetime"))]
     login_lifetime: Option<String>,
-    /// The same for tests, which do not wait for minutes.
+    /// The login lifetime for tests, which cannot wait for minutes.
     #[arg(long, value_name = "SECONDS", hide = true)]
     login_seconds: Option<u64>,
 }
 
 impl LoginArguments {
-    /// What may have been given, by name of the setting.
+    /// Returns the flag values, each with the name of its setting.
     pub(super) const fn flags(&self) -> [(&'static str, &Option<String>); 2] {
         [("listen.auth", &self.auth), ("listen.login_lifetime", &self.login_lifetime)]
     }
 
-    /// After what time Kafka clients have to log in again, if ever.
+    /// Returns the time after which Kafka clients must reauthenticate, if any.
     ///
     /// # Errors
     /// As [`lifetime`].
@@ -46,10 +45,11 @@ impl LoginArguments {
         Ok(self.login_seconds.map(Duration::from_secs).or(lifetime))
     }
 
-    /// Whether this node ignores logins and permissions. It is a flag and no setting, so that no file or variable leaves it on.
+    /// Returns whether this node skips authentication and ACL checks. This is a flag and not a setting, so that no file or variable can
+    /// leave it enabled.
     ///
     /// # Errors
-    /// When clients could connect from other hosts.
+    /// Returns an error if clients could connect from other hosts.
     pub(super) fn bypass(&self, values: &Values) -> Result<bool, Failure> {
         if self.auth_bypass {
             check_loopback(values)?;
@@ -74,10 +74,10 @@ fn check_loopback(values: &Values) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Who clients are by their certificates.
+/// Returns the rules that map client certificates to users.
 ///
 /// # Errors
-/// When somebody has asked for that, and no client shows one or can be a user.
+/// Returns an error if rules are configured but client certificates or authentication are disabled.
 pub(super) fn user_rules(values: &Values) -> Result<UserRules, Failure> {
     const NAME: &str = "listen.tls_user_rules";
     let rules = values.get(NAME, UserRules::parse)?;
@@ -91,10 +91,10 @@ pub(super) fn user_rules(values: &Values) -> Result<UserRules, Failure> {
     Ok(rules)
 }
 
-/// After what time Kafka clients have to log in again, if ever.
+/// Returns the time after which Kafka clients must reauthenticate, if any.
 ///
 /// # Errors
-/// When somebody has asked for that, and nobody logs in.
+/// Returns an error if a lifetime is configured but authentication is disabled.
 pub(super) fn lifetime(values: &Values) -> Result<Option<Duration>, Failure> {
     const NAME: &str = "listen.login_lifetime";
     let lifetime = values.get(NAME, parse_lifetime)?;
@@ -104,7 +104,7 @@ pub(super) fn lifetime(values: &Values) -> Result<Option<Duration>, Failure> {
     Ok(lifetime)
 }
 
-/// A file that was printed has the default, too.
+/// Returns whether a setting differs from its default. Being set is not enough: a generated configuration file lists the defaults too.
 fn is_asked(values: &Values, name: &str) -> bool {
     find(name).is_some_and(|key| values.text(key.name) != Some(key.default))
 }

@@ -1,4 +1,4 @@
-//! A start that fails before it stores anything leaves no directory behind that it made.
+//! Removes the directories that a startup created if it fails before storing anything.
 
 use std::fs;
 use std::io;
@@ -6,26 +6,26 @@ use std::path::{Path, PathBuf};
 
 use ringmain_server::boot::disk::DataDirectory;
 
-/// What a start puts into a new data directory before its ports are bound.
+/// The files that startup creates in a new data directory before it binds its ports.
 const BEFORE_ANYTHING_IS_STORED: &[&str] = &["lock", ".direct-io-probe"];
 
-/// A data directory that is still to be made, behind it those of its parents that are: deepest first.
+/// The data directory and its ancestors that do not exist yet, deepest first.
 #[derive(Debug)]
 pub(super) struct MadeDirectories(Vec<PathBuf>);
 
 impl MadeDirectories {
-    /// Those that a start on `data_dir` has to make.
+    /// Records which directories a startup with `data_dir` will create.
     pub(super) fn expect(data_dir: &Path) -> Self {
         let named = data_dir.ancestors().filter(|path| !path.as_os_str().is_empty());
-        // What cannot be looked at is not ours.
+        // A path that cannot be checked is not treated as ours.
         let missing = named.take_while(|path| matches!(path.try_exists(), Ok(false)));
         Self(missing.map(Path::to_owned).collect())
     }
 
-    /// Removes them again, unless something is stored there, or another start is using them.
+    /// Removes the directories, unless they contain data or another broker is using them.
     pub(super) fn remove_unused(self) {
         let Some(data_dir) = self.0.first() else { return };
-        // The start's own failure is what has to be told.
+        // Ignore errors: the startup failure is the one to report.
         let _ = remove_unused(data_dir);
         for made in &self.0 {
             if fs::remove_dir(made).is_err() {
@@ -35,7 +35,7 @@ impl MadeDirectories {
     }
 }
 
-/// Empties the data directory under its lock.
+/// Empties an unused data directory while holding its lock.
 fn remove_unused(data_dir: &Path) -> io::Result<()> {
     if !data_dir.try_exists()? {
         return Ok(());

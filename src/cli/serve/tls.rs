@@ -1,4 +1,4 @@
-//! TLS by the flags and settings of a broker.
+//! The TLS flags and settings of a broker.
 
 use clap::Args;
 use ringmain_access::login::Demand;
@@ -17,26 +17,26 @@ use crate::cli::config::keys::{find, parse_demand, parse_path, parse_tls};
 #[derive(Debug, Args)]
 #[command(next_help_heading = "TLS")]
 pub(super) struct TlsArguments {
-    /// Certificate of this node, then those that vouch for it: PEM, or PKCS12 with the key. With it, the ports for native clients, HTTP
-    /// and other nodes take TLS, too.
+    /// Certificate chain of this node, its own certificate first: PEM, or PKCS12 with the key. With it, the ports for native clients, HTTP
+    /// and other nodes also accept TLS.
     #[arg(long, value_name = "FILE", value_parser = checked("listen.tls_cert"))]
     tls_cert: Option<String>,
-    /// Its key.
+    /// Private key of the certificate.
     #[arg(long, value_name = "FILE", value_parser = checked("listen.tls_key"))]
     tls_key: Option<String>,
-    /// The password of the key, in the first line.
+    /// File whose first line is the password of the key.
     #[arg(long, value_name = "FILE", value_parser = checked("listen.tls_password_file"))]
     tls_password_file: Option<String>,
-    /// Authorities, of one of which every client with TLS needs a certificate.
+    /// Certificate authorities, one of which must have issued each TLS client's certificate.
     #[arg(long, value_name = "FILE", value_parser = checked("listen.tls_client_ca"))]
     tls_client_ca: Option<String>,
-    /// Authorities of the nodes' certificates: with it, nodes connect to each other with TLS.
+    /// Certificate authorities for node certificates; if set, nodes connect to each other with TLS.
     #[arg(long, value_name = "FILE", value_parser = checked("listen.tls_node_ca"))]
     tls_node_ca: Option<String>,
-    /// Which user a client with a certificate is, as ssl.principal.mapping.rules has it [default: the certificate's whole name].
+    /// Rules that map a client certificate to a user, as in ssl.principal.mapping.rules [default: the certificate's whole name].
     #[arg(long, value_name = "RULE,…", value_parser = checked("listen.tls_user_rules"))]
     tls_user_rules: Option<String>,
-    /// With required, the ports that take TLS take nothing else [default: optional].
+    /// With required, the ports that accept TLS reject plaintext [default: optional].
     #[arg(long, value_name = "optional|required", value_parser = checked("listen.tls"))]
     tls: Option<String>,
     /// Where Kafka clients connect with TLS [default: 127.0.0.1:9093 with --tls-cert, or any port where that is taken].
@@ -45,7 +45,7 @@ pub(super) struct TlsArguments {
 }
 
 impl TlsArguments {
-    /// What may have been given, by name of the setting.
+    /// Returns the flag values, each with the name of its setting.
     pub(super) const fn flags(&self) -> [(&'static str, &Option<String>); 8] {
         [
             ("listen.tls_cert", &self.tls_cert),
@@ -60,10 +60,10 @@ impl TlsArguments {
     }
 }
 
-/// The files, if a certificate is among them.
+/// Returns the TLS settings, or `None` if no certificate is configured.
 ///
 /// # Errors
-/// When something was asked for that needs a certificate.
+/// Returns an error if a setting needs a certificate and there is none.
 pub(super) fn of(values: &Values) -> Result<Option<TlsSettings>, Failure> {
     let path = |name| values.text(name).map(|_| values.get(name, parse_path)).transpose();
     let Some(certificate) = path("listen.tls_cert")? else {
@@ -82,10 +82,10 @@ pub(super) fn of(values: &Values) -> Result<Option<TlsSettings>, Failure> {
     Ok(Some(settings))
 }
 
-/// Whether a node that has others can speak with them as these settings ask for.
+/// Checks that a cluster node can connect to its peers with these settings.
 ///
 /// # Errors
-/// When it can neither do without TLS nor know them by their certificates.
+/// Returns an error if TLS is required but no certificate authority for nodes is configured.
 pub(super) fn check_nodes(values: &Values) -> Result<(), Failure> {
     let is_stuck = of(values)?.is_some_and(|tls| tls.is_required && tls.node_authorities.is_none());
     if !is_stuck {
@@ -96,7 +96,7 @@ pub(super) fn check_nodes(values: &Values) -> Result<(), Failure> {
     Err(Failure::usage(words).hint("name the authority of those with --tls-node-ca"))
 }
 
-/// A port that stays open without TLS where that is required of the others.
+/// Returns a warning if the plaintext Kafka port stays open while the other ports require TLS.
 pub(super) fn warning(values: &Values) -> Result<Option<String>, Failure> {
     let is_required = of(values)?.is_some_and(|tls| tls.is_required);
     let kafka = values.get("listen.kafka", parse_address_or_off)?.filter(|_| is_required);
@@ -106,7 +106,7 @@ pub(super) fn warning(values: &Values) -> Result<Option<String>, Failure> {
     }))
 }
 
-/// Users of HTTP show their passwords, which whoever is on the way can read without TLS.
+/// Returns a warning if HTTP clients could send their passwords over the network in plaintext.
 pub(super) fn password_warning(values: &Values) -> Result<Option<String>, Failure> {
     let is_required = of(values)?.is_some_and(|tls| tls.is_required);
     let has_logins = values.get("listen.auth", parse_demand)? != Demand::Off;
@@ -118,10 +118,11 @@ pub(super) fn password_warning(values: &Values) -> Result<Option<String>, Failur
     }))
 }
 
-/// The id of the node: unless it is set, that in its certificate, else that of its data directory. One that founds a cluster has to be told.
+/// Returns the node id: the configured one, else the one in the certificate, else the one in the data directory. The certificate is not
+/// consulted if `node.peers` is set.
 ///
 /// # Errors
-/// When a setting is not what it should be.
+/// Returns an error if a setting is invalid.
 pub(super) fn node(values: &Values) -> Result<NodeId, Failure> {
     if values.is_set("node.id") {
         return values.get("node.id", parse_node);
@@ -132,17 +133,17 @@ pub(super) fn node(values: &Values) -> Result<NodeId, Failure> {
     certified.or(stored).map_or_else(|| values.get("node.id", parse_node), Ok)
 }
 
-/// Whether the files can be used on this host, at this time.
+/// Checks that the TLS files are usable on this host at the current time.
 ///
 /// # Errors
-/// What is wrong with which of them.
+/// Returns an error that names the file and its problem.
 pub(super) fn check(values: &Values, node: NodeId) -> Result<(), Failure> {
     let Some(settings) = of(values)? else { return Ok(()) };
     let loaded = Tls::load(&settings, node, now());
     loaded.map(drop).map_err(|error| Failure::passed_on(EXIT_FAILED, "certificates", &error.to_string()))
 }
 
-/// What is set, and means nothing without a certificate.
+/// Returns the name of a configured setting that has no effect without a certificate.
 fn lacking(values: &Values) -> Result<Option<&'static str>, Failure> {
     let files = ["listen.tls_key", "listen.tls_password_file", "listen.tls_client_ca", "listen.tls_node_ca"];
     if let Some(name) = files.into_iter().find(|name| values.text(name).is_some()) {
@@ -151,16 +152,16 @@ fn lacking(values: &Values) -> Result<Option<&'static str>, Failure> {
     if values.get("listen.tls", parse_tls)? {
         return Ok(Some("listen.tls"));
     }
-    // A file that was printed has the default, too.
+    // Compare with the default, which a generated configuration file also lists.
     let is_other = find("listen.kafka_tls").is_some_and(|key| values.text(key.name) != Some(key.default));
     let is_kafka_asked = is_other && values.get("listen.kafka_tls", parse_address_or_off)?.is_some();
     Ok(is_kafka_asked.then_some("listen.kafka_tls"))
 }
 
-/// Who has to show a certificate before he may do anything.
+/// Which connections must present a certificate before they may do anything.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Guarded {
-    /// Clients of the ports that take plain connections, too, unless TLS is required.
+    /// Clients on the ports that also accept plaintext unless TLS is required.
     pub(super) clients: bool,
     /// Kafka clients with TLS.
     pub(super) kafka_tls: bool,
@@ -169,7 +170,7 @@ pub(super) struct Guarded {
 }
 
 impl Guarded {
-    /// By these settings.
+    /// Derives the requirements from the settings.
     ///
     /// # Errors
     /// As [`of`].

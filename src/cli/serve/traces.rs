@@ -1,4 +1,4 @@
-//! Where spans go, by the flags and settings of a broker.
+//! The flags and settings for exporting trace spans.
 
 use std::path::Path;
 
@@ -15,19 +15,19 @@ pub(super) struct TraceArguments {
     /// Send spans of sampled records to this collector, by OTLP over HTTP, as in `http://127.0.0.1:4318` [default: off].
     #[arg(long, value_name = "URL|off", value_parser = checked(URL.name))]
     traces: Option<String>,
-    /// Headers for the collector, such as a login: a line for each, as in Name: value.
+    /// Headers for the collector, such as credentials: one per line, as in Name: value.
     #[arg(long, value_name = "FILE", value_parser = checked(HEADERS_FILE.name))]
     traces_headers_file: Option<String>,
-    /// Authorities of the collector's certificate [default: those that the host trusts].
+    /// Certificate authorities for the collector's certificate [default: those that the host trusts].
     #[arg(long, value_name = "FILE", value_parser = checked(CA.name))]
     traces_ca: Option<String>,
-    /// Spans that each shard makes in a second, on average at most [default: 1000].
+    /// Maximum average number of spans that each shard creates per second [default: 1000].
     #[arg(long, value_name = "N", value_parser = checked(RATE.name))]
     traces_rate: Option<String>,
 }
 
 impl TraceArguments {
-    /// What may have been given, by name of the setting.
+    /// Returns the flag values, each with the name of its setting.
     pub(super) const fn flags(&self) -> [(&'static str, &Option<String>); 4] {
         [
             (URL.name, &self.traces),
@@ -38,7 +38,7 @@ impl TraceArguments {
     }
 }
 
-/// The collector, if there is one. Reads the files that are named for it.
+/// Returns the collector settings, if a collector is configured. Reads the files that they name.
 pub(super) fn of(values: &Values) -> Result<Option<TraceSettings>, Failure> {
     let Some(url) = values.text(URL.name).filter(|&url| url != "off") else { return Ok(None) };
     let wrong = |name| move |problem| Failure::usage(format!("{}: {problem}", values.spoken(name)));
@@ -53,12 +53,14 @@ pub(super) fn of(values: &Values) -> Result<Option<TraceSettings>, Failure> {
     }))
 }
 
-/// The same broker, which exports spans if that is set.
+/// Enables span export in `setup` if it is configured.
 pub(super) fn export(setup: Setup, values: &Values) -> Result<Setup, Failure> {
     let Some(settings) = of(values)? else { return Ok(setup) };
     if settings.shows_headers() {
         let (spoken, collector) = (values.spoken(HEADERS_FILE.name), settings.origin());
-        tracing::warn!("{spoken}: whoever is on the way to {collector} can read these headers; use https");
+        tracing::warn!(
+            "{spoken}: anyone on the network path to {collector} can read these headers; use https"
+        );
     }
     Ok(setup.with_traces(settings))
 }

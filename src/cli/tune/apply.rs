@@ -1,4 +1,4 @@
-//! `tune apply`.
+//! `tune apply`: changes the host settings that add latency.
 
 use std::fmt::Write;
 use std::io;
@@ -34,10 +34,10 @@ pub(in crate::cli) struct ApplyArguments {
     /// Only these checks of `tune check`.
     #[arg(long, value_name = "CHECK,…", value_delimiter = ',', value_parser = checks(), hide_possible_values = true)]
     only: Vec<String>,
-    /// The data directory, whose disk matters; it need not be there yet.
+    /// The data directory, whose disk is checked; it need not exist yet.
     #[arg(long, value_name = "DIR", default_value = "./ringmain-data", value_parser = parse_path)]
     dir: PathBuf,
-    /// Where what the settings were is kept for `tune revert`.
+    /// File in which the old values are saved for `tune revert`.
     #[arg(long, value_name = "FILE", default_value = RECORD_DEFAULT)]
     record: PathBuf,
 }
@@ -46,7 +46,7 @@ fn checks() -> PossibleValuesParser {
     PossibleValuesParser::new(CHECKS.iter().map(|check| check.name))
 }
 
-/// Shows what would be written, or writes it.
+/// Writes the settings, or only shows them without `--yes`.
 pub(super) fn run(arguments: &ApplyArguments, format: Format) -> Result<(), Failure> {
     let findings = check(&live::capture(&arguments.dir));
     let is_wanted = |finding: &&Finding| {
@@ -83,7 +83,7 @@ fn settings_of(fix: &Fix) -> &[Setting] {
     }
 }
 
-/// Why nothing was done at all.
+/// Returns the failure for an unusable record file, in which case nothing was changed.
 pub(super) fn record_failure(error: &io::Error, record: &std::path::Path) -> Failure {
     let words = format!("cannot keep what the settings were in {}: {error}", record.display());
     let failure = Failure::failed("tune_failed", words);
@@ -114,7 +114,7 @@ pub(super) fn refuse_failed(failed: &[(Change, io::Error)], done: &str) -> Resul
     })
 }
 
-/// What was written, or would be. Fields may only be added: programs read them.
+/// The settings that were written, or would be. Programs parse it, so fields may only be added.
 #[derive(Serialize)]
 struct Applied<'a> {
     dry_run: bool,
@@ -131,7 +131,7 @@ pub(super) struct Refused<'a> {
     error: String,
 }
 
-/// Something that no setting changes. Fields may only be added.
+/// A fix that must be applied manually. Fields may only be added.
 #[derive(Serialize)]
 struct ByHand<'a> {
     check: &'a str,
@@ -178,7 +178,7 @@ fn render(applied: &Applied<'_>) -> String {
         section("by hand", by_hand.map(|by_hand| format!("{}: {}", by_hand.check, by_hand.words)).collect());
     }
     if !applied.changes.is_empty() {
-        // tmpfiles.d(5): `w` writes into a file that is there.
+        // tmpfiles.d(5): `w` writes to an existing file.
         let lines = applied.changes.iter().map(|change| format!("w {} - - - - {}", change.path, change.now));
         section("to have it after each restart, in /etc/tmpfiles.d/ringmain.conf", lines.collect());
     }

@@ -1,4 +1,4 @@
-//! `tune check`.
+//! `tune check`: lists what adds latency on this host.
 
 use std::fs;
 use std::io::{self, IsTerminal};
@@ -16,7 +16,7 @@ use serde::Serialize;
 use super::FixDocument;
 use crate::cli::config::keys::parse_path;
 
-/// Exit code where something costs latency that can be changed.
+/// The exit code if a fixable source of latency was found.
 const EXIT_TUNABLE: u8 = 10;
 
 #[derive(Debug, Args)]
@@ -29,18 +29,18 @@ Examples:
 
 Needs no root and changes nothing. Exit code 0: nothing costs latency that can be changed here, 10: something does.")]
 pub(in crate::cli) struct CheckArguments {
-    /// The data directory, whose disk and filesystem matter; it need not be there yet.
+    /// The data directory, whose disk and filesystem are checked; it need not exist yet.
     #[arg(long, value_name = "DIR", default_value = "./ringmain-data", value_parser = parse_path)]
     dir: PathBuf,
-    /// Also write into this file all that was looked at.
+    /// Also save everything that was examined to this file.
     #[arg(long, value_name = "FILE")]
     capture: Option<PathBuf>,
-    /// Look at what was captured on another host instead of this one.
+    /// Check a capture from another host instead of this host.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["dir", "capture"])]
     from: Option<PathBuf>,
 }
 
-/// Lists what was found, and fails if something costs latency that can be changed.
+/// Lists the findings. Fails if there is a fixable source of latency.
 pub(super) fn run(arguments: &CheckArguments, format: Format) -> Result<(), Failure> {
     let capture = match &arguments.from {
         Some(path) => load(path)?,
@@ -65,7 +65,7 @@ pub(super) fn run(arguments: &CheckArguments, format: Format) -> Result<(), Fail
     if tunable == 0 { Ok(()) } else { Err(sum_up(&findings, tunable)) }
 }
 
-/// How much can be changed, and by whom; `tunable` of the findings are reason enough to fail.
+/// Summarizes how many findings can be fixed, and how. `tunable` is the number that are serious enough to fail.
 fn sum_up(findings: &[Finding], tunable: usize) -> Failure {
     let fixes: Vec<&Fix> = findings.iter().filter_map(Finding::fix).collect();
     let written = fixes.iter().filter(|fix| matches!(fix, Fix::Settings(_))).count();
@@ -89,7 +89,7 @@ fn sum_up(findings: &[Finding], tunable: usize) -> Failure {
     Failure::with_exit(EXIT_TUNABLE, "tunable", words).hint(hint)
 }
 
-/// A capture that was kept.
+/// Loads a saved capture.
 fn load(path: &Path) -> Result<Capture, Failure> {
     let failed =
         |why: String| Failure::failed("tune_failed", format!("cannot read {}: {why}", path.display()));
@@ -98,17 +98,17 @@ fn load(path: &Path) -> Result<Capture, Failure> {
         .map_err(|error| failed(error.to_string()).hint("name a file that `tune check --capture` wrote"))
 }
 
-/// Whether it costs latency, and something can be done about that here.
+/// Returns whether a finding adds significant latency and can be fixed on this host.
 fn is_tunable(finding: &Finding) -> bool {
     matches!(finding.verdict, Verdict::Costs { cost, fix: Some(_) } if cost < Cost::Little)
 }
 
-/// Whether people want to see them.
+/// Returns whether the output should be coloured.
 fn has_colours() -> bool {
     io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|set| set.is_empty())
 }
 
-/// What costs something with all there is to say, the rest a line each.
+/// Renders the costly findings in full, and the others as one line each.
 fn render(findings: &[Finding], colours: bool) -> String {
     let costly = findings.iter().filter_map(|finding| costly(finding, colours));
     let listed =
@@ -121,7 +121,7 @@ fn render(findings: &[Finding], colours: bool) -> String {
     costly.chain(listed).collect::<Vec<_>>().join("\n")
 }
 
-/// Something that costs, with what it should be, what happens where it is not, and what to do.
+/// Renders a costly finding with its desired value, its effect and its fix.
 fn costly(finding: &Finding, colours: bool) -> Option<String> {
     const RED: &str = "\x1b[1;31m";
     const YELLOW: &str = "\x1b[1;33m";
@@ -142,7 +142,7 @@ fn costly(finding: &Finding, colours: bool) -> Option<String> {
     ))
 }
 
-/// What was looked at, and where.
+/// Returns the name of the check and its subject.
 fn name(finding: &Finding) -> String {
     match finding.subject.as_str() {
         "" => finding.check.name.to_owned(),
@@ -163,7 +163,7 @@ fn in_words(fix: &Fix) -> String {
     }
 }
 
-/// Fields may only be added: programs read them.
+/// The JSON output. Programs parse it, so fields may only be added.
 #[derive(Serialize)]
 struct CheckDocument<'a> {
     directory: &'a str,
@@ -171,7 +171,7 @@ struct CheckDocument<'a> {
     findings: Vec<FindingDocument<'a>>,
 }
 
-/// Something that was looked at. Fields may only be added.
+/// The result of one check. Fields may only be added.
 #[derive(Serialize)]
 struct FindingDocument<'a> {
     check: &'a str,

@@ -1,4 +1,4 @@
-//! `tune disk`.
+//! `tune disk`: measures the data directory's disk and recommends settings for log writes.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -22,19 +22,19 @@ use serde::Serialize;
 
 use crate::cli::config::keys::parse_path;
 
-/// The smallest write of a log.
+/// The size of the smallest log write.
 const BLOCK_BYTES: usize = 4096;
-/// Every setting has so many turns, of which the best counts: what else the machine does can only take away.
+/// The number of runs per setting. The best one counts, because other activity on the machine can only lower a result.
 const ROUNDS: usize = 2;
-/// How long a turn of synced writes takes.
+/// The duration of one run of synced writes.
 const WRITES_TURN: Duration = Duration::from_millis(600);
-/// How long a turn of the durable echo takes.
+/// The duration of one run of the durable echo.
 const ECHO_TURN: Duration = Duration::from_millis(1_000);
-/// What a broker has in flight without a recommendation.
+/// The broker's default number of commit groups in flight.
 const GROUPS_IN_FLIGHT_DEFAULT: usize = 4;
-/// Producers of single records for whom groups are to leave soon.
+/// The number of simulated single-record producers, whose commit groups should be written promptly.
 const CONNECTIONS: u32 = 32;
-/// Long enough for the deepest queue of the largest groups.
+/// Large enough for the deepest queue of the largest commit groups.
 const FILE_BYTES: u64 = 64 << 20;
 
 const TURNS_MS: u128 = WRITES_TURN.as_millis() * (DEPTHS.len() + GROUP_BYTES.len()) as u128
@@ -48,22 +48,22 @@ Examples:
   ringmain tune disk --dir /srv/ringmain
   ringmain tune disk --dir /srv/ringmain --dry-run --format json
 
-Writes to a file without a name, which is gone when this ends, however it ends. The broker must be stopped.
+Writes to an unnamed file, which disappears however the command ends. The broker must be stopped.
 What is recommended is kept in disk.toml in the data directory; --groups-in-flight and --group-size of `serve` \
 win over it.")]
 pub(in crate::cli) struct DiskArguments {
-    /// The data directory; made if it is not there.
+    /// The data directory; created if it does not exist.
     #[arg(long, value_name = "DIR", default_value = "./ringmain-data", value_parser = parse_path)]
     dir: PathBuf,
-    /// Only measure; keep nothing.
+    /// Only measure; save nothing.
     #[arg(long)]
     dry_run: bool,
 }
 
-/// Measures, says what was found, and keeps what is recommended.
+/// Measures the disk, prints the results and saves the recommendation.
 pub(super) fn run(arguments: &DiskArguments, format: Format) -> Result<(), Failure> {
     let DiskArguments { dir, dry_run } = arguments;
-    // Nothing is made before there is something to keep.
+    // Do not create the directory until there is something to save.
     let locked = if dir.exists() { Some(lock(dir)?) } else { None };
     let absolute = std::path::absolute(dir).unwrap_or_else(|_| dir.clone());
     let existing = absolute.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("/"));
@@ -85,7 +85,7 @@ pub(super) fn run(arguments: &DiskArguments, format: Format) -> Result<(), Failu
     }
 }
 
-/// Keeps brokers away from the directory, and this from directories of others.
+/// Locks the directory against brokers. Fails if it is not a broker's data directory.
 fn lock(dir: &Path) -> Result<DataDirectory, Failure> {
     DataDirectory::lock(dir).map_err(|error| {
         let error = ServeError::locking(dir, error);
@@ -102,7 +102,7 @@ fn lock(dir: &Path) -> Result<DataDirectory, Failure> {
     })
 }
 
-/// What was measured, and what follows from it.
+/// The measurements and the recommendation derived from them.
 struct Measured {
     by_depth: Vec<StreamReport>,
     by_group: Vec<StreamReport>,
@@ -111,7 +111,7 @@ struct Measured {
     group_bytes_max: usize,
 }
 
-/// The bare durable echo under [`CONNECTIONS`] with so many groups in flight.
+/// The result of the bare durable echo with [`CONNECTIONS`] connections for one number of groups in flight.
 #[derive(Clone, Serialize)]
 struct Echo {
     groups_in_flight: usize,
@@ -130,7 +130,7 @@ fn measure(directory: &Path) -> Result<Measured, LimitError> {
     };
     let megabytes = |report: &StreamReport| report.megabytes_per_second;
     let by_depth = best_of_rounds(DEPTHS, |depth| write(BLOCK_BYTES, depth), megabytes)?;
-    // More writes in flight are more writes a second, and each takes longer: what that is worth only requests can tell.
+    // More writes in flight raise both throughput and latency. Only measuring requests shows the net effect.
     let answered = |echo: &Echo| echo.requests_per_second;
     let echoes = best_of_rounds(DEPTHS, |depth| echo(directory, depth, &progress), answered)?;
     let answered: Vec<f64> = echoes.iter().map(answered).collect();
@@ -154,7 +154,7 @@ fn echo(directory: &Path, groups_in_flight: usize, progress: &Progress) -> Resul
     Ok(Echo { groups_in_flight, requests_per_second: measured.requests_per_second.round(), p50_us, p99_us })
 }
 
-/// Measures each setting in turns, so that a disturbance does not hit all turns of one, and keeps the turn that did most.
+/// Measures the settings in interleaved rounds, so that one disturbance cannot affect all runs of a setting. Keeps each setting's best run.
 fn best_of_rounds<T>(
     settings: &[usize],
     mut measure: impl FnMut(usize) -> Result<T, LimitError>,
@@ -172,7 +172,7 @@ fn best_of_rounds<T>(
     Ok(best.into_iter().flatten().collect())
 }
 
-/// Writes the advice. A crash meanwhile leaves a damaged file, which `serve` tells and ignores.
+/// Saves the recommendation. A crash during the write leaves a damaged file, which `serve` reports and ignores.
 fn keep(dir: &Path, measured: &Measured) -> io::Result<PathBuf> {
     let advice = Advice {
         filesystem_id: live::filesystem_id(dir)?,
@@ -187,7 +187,7 @@ fn keep(dir: &Path, measured: &Measured) -> io::Result<PathBuf> {
     Ok(path)
 }
 
-/// Fields may only be added: programs read them.
+/// The JSON output. Programs parse it, so fields may only be added.
 #[derive(Serialize)]
 struct DiskDocument {
     directory: String,
@@ -198,7 +198,7 @@ struct DiskDocument {
     kept_in: Option<String>,
 }
 
-/// Synced writes of one size, so many at a time. Fields may only be added.
+/// The result of synced writes of one size and queue depth. Fields may only be added.
 #[derive(Serialize)]
 struct MeasurementDocument {
     block_bytes: usize,

@@ -1,4 +1,4 @@
-//! `ringmain tune …`: what on this host costs latency, changing it, and putting it back.
+//! `ringmain tune …`: finds, changes and reverts host settings that add latency.
 
 mod apply;
 mod check;
@@ -18,17 +18,17 @@ use self::revert::RevertArguments;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TuneVerb {
-    /// List what on this host costs latency, the worst first, and what to do about it.
+    /// List what adds latency on this host, worst first, and how to fix it.
     Check(CheckArguments),
-    /// Change the settings that cost latency; without --yes only show what would be written.
+    /// Change the settings that add latency; without --yes only show what would be written.
     Apply(ApplyArguments),
-    /// Put back all that `tune apply` has changed since this host was started.
+    /// Revert everything that `tune apply` has changed since this host booted.
     Revert(RevertArguments),
-    /// Measure the data directory's disk, and keep there how `serve` should write to it. Under 30 s.
+    /// Measure the data directory's disk, and store the best write settings there for `serve`. Under 30 s.
     Disk(DiskArguments),
 }
 
-/// Runs one of them.
+/// Runs a `tune` subcommand.
 pub(super) fn run(verb: &TuneVerb, format: Format) -> Result<(), Failure> {
     match verb {
         TuneVerb::Check(arguments) => check::run(arguments, format),
@@ -38,12 +38,12 @@ pub(super) fn run(verb: &TuneVerb, format: Format) -> Result<(), Failure> {
     }
 }
 
-/// The value of a setting for people: a list may be empty.
+/// Formats a setting's value for display. An empty list is shown as "nothing".
 const fn spoken(value: &str) -> &str {
     if value.is_empty() { "nothing" } else { value }
 }
 
-/// What can be done about something. Fields may only be added: programs read them.
+/// The fix for a finding. Programs parse it, so fields may only be added.
 #[derive(Debug, Default, Serialize)]
 struct FixDocument<'a> {
     settings: Vec<SettingDocument<'a>>,

@@ -1,4 +1,4 @@
-//! `tune revert`.
+//! `tune revert`: restores the host settings that `tune apply` changed.
 
 use std::path::PathBuf;
 
@@ -20,12 +20,12 @@ Examples:
 
 A setting that somebody else has changed since is left alone, and named.")]
 pub(in crate::cli) struct RevertArguments {
-    /// Where `tune apply` kept what the settings were.
+    /// File in which `tune apply` saved the old values.
     #[arg(long, value_name = "FILE", default_value = RECORD_DEFAULT)]
     record: PathBuf,
 }
 
-/// Puts back what was changed, and says what.
+/// Restores the changed settings and prints them.
 pub(super) fn run(arguments: &RevertArguments, format: Format) -> Result<(), Failure> {
     let mut host = RunningHost::new(arguments.record.clone());
     let outcome = revert(&mut host).map_err(|error| record_failure(&error, &arguments.record))?;
@@ -42,7 +42,7 @@ pub(super) fn run(arguments: &RevertArguments, format: Format) -> Result<(), Fai
     refuse_failed(&outcome.failed, "put back")
 }
 
-/// Fields may only be added: programs read them.
+/// The JSON output. Programs parse it, so fields may only be added.
 #[derive(Serialize)]
 struct Reverted<'a> {
     changes: &'a [Change],
@@ -50,7 +50,7 @@ struct Reverted<'a> {
     left: Vec<Left<'a>>,
 }
 
-/// A setting that somebody else has changed since. Fields may only be added.
+/// A setting that was left alone because it has been changed again since. Fields may only be added.
 #[derive(Serialize)]
 struct Left<'a> {
     path: &'a str,

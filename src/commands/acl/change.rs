@@ -11,7 +11,7 @@ use crate::failure::{EXIT_FAILED, Failure};
 use crate::output::{write_document, write_text};
 use crate::session::with_client;
 
-/// What becomes of a permission.
+/// The kind of ACL change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
     Allow,
@@ -22,25 +22,25 @@ pub(super) enum Change {
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("what").required(true).args(["topic", "group", "transactional_id", "cluster"]))]
 pub struct ChangeArguments {
-    /// Whom it concerns; '*' is everybody, ANONYMOUS whoever has not logged in.
+    /// The user that the ACL applies to; '*' is all users, ANONYMOUS unauthenticated clients.
     #[arg(long, value_name = "NAME")]
     user: String,
-    /// What: read, write, create, delete, alter, describe, all, … See the manual.
+    /// The operations: read, write, create, delete, alter, describe, all, … See the manual.
     #[arg(long, required = true, value_delimiter = ',', value_name = "WORD,…", value_parser = parse_operation)]
     operation: Vec<Operation>,
-    /// Of this topic; '*' is each.
+    /// On this topic; '*' is all topics.
     #[arg(long, value_name = "NAME")]
     topic: Option<String>,
-    /// Of this consumer group.
+    /// On this consumer group.
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
-    /// Of this transactional id.
+    /// On this transactional id.
     #[arg(long, value_name = "NAME")]
     transactional_id: Option<String>,
-    /// Of the cluster: create topics, change users and permissions.
+    /// On the cluster: create topics, change users and ACLs.
     #[arg(long)]
     cluster: bool,
-    /// Of all whose names begin so.
+    /// Treat the name as a prefix.
     #[arg(long, conflicts_with = "cluster")]
     prefix: bool,
     /// Only from this IP address.
@@ -58,7 +58,7 @@ fn parse_operation(text: &str) -> Result<Operation, String> {
 }
 
 impl ChangeArguments {
-    /// One for each operation.
+    /// Returns one ACL for each operation.
     fn acls(&self, is_allowed: bool) -> Vec<AclEntry> {
         let named = [
             (Kind::Topic, &self.topic),
@@ -68,7 +68,7 @@ impl ChangeArguments {
         let named = named.into_iter().find_map(|(kind, name)| Some((kind, name.clone()?)));
         let (kind, name) = named.unwrap_or_else(|| (Kind::Cluster, CLUSTER.to_owned()));
         let entry = |operation: &Operation| AclEntry {
-            // As lists of Kafka's tools have it.
+            // Also accept the `User:` prefix, as Kafka's tools list it.
             principal: format!("{USER}{}", self.user.strip_prefix(USER).unwrap_or(&self.user)),
             kind: kind.number(),
             name: name.clone(),
@@ -81,13 +81,13 @@ impl ChangeArguments {
     }
 }
 
-/// What is wrong with one, or would never mean anything.
+/// Returns why an ACL is invalid or could never have an effect.
 fn problem_of(entry: &AclEntry, change: Change) -> Option<String> {
     let acl = match Acl::parse(entry.clone()) {
         Ok(acl) => acl,
         Err(problem) => return Some(problem),
     };
-    // What others have made can be removed as it is.
+    // An ACL that another tool has created can be removed as it is.
     if change == Change::Remove {
         return None;
     }
@@ -101,10 +101,10 @@ fn problem_of(entry: &AclEntry, change: Change) -> Option<String> {
     ))
 }
 
-/// Changes permissions, and says which.
+/// Changes ACLs and prints those that changed.
 pub(super) fn run(arguments: &ChangeArguments, change: Change, format: Format) -> Result<(), Failure> {
     let wanted = arguments.acls(change != Change::Deny);
-    // Said here, before somebody has to log in for it.
+    // Report this before the user has to log in.
     if let Some(problem) = wanted.iter().find_map(|entry| problem_of(entry, change)) {
         return Err(Failure::usage(problem));
     }

@@ -16,14 +16,14 @@ Examples:
   ringmain acl list
   ringmain acl list --user billing --format json")]
 pub struct ListArguments {
-    /// Only those of this user.
+    /// Only the ACLs of this user.
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
     #[command(flatten)]
     broker: BrokerForOthers,
 }
 
-/// Prints permissions by user, and whether they refuse anything.
+/// Prints the ACLs by user, and whether they are enforced.
 pub(super) fn run(arguments: &ListArguments, format: Format) -> Result<(), Failure> {
     let mut told = with_client(&arguments.broker.broker(), async |client| Ok(client.list_acls().await?))?;
     if let Some(user) = &arguments.user {
@@ -44,7 +44,7 @@ pub(super) fn run(arguments: &ListArguments, format: Format) -> Result<(), Failu
     }
 }
 
-/// What people have to know who think that permissions refuse something.
+/// Returns a note for the user if ACLs are not enforced.
 fn words_of(force: u8) -> Option<&'static str> {
     if force == Force::Open.number() {
         Some(
@@ -52,7 +52,7 @@ fn words_of(force: u8) -> Option<&'static str> {
         )
     } else if force == Force::Trial.number() {
         Some(
-            "this is a trial: what would be refused is done, and told in the log; `ringmain acl trial off` ends it",
+            "this is a trial: requests that would be denied are logged and executed; `ringmain acl trial off` ends it",
         )
     } else {
         None

@@ -18,31 +18,31 @@ use crate::common::{BrokerArguments, Format, parse_brokers, parse_timeout};
 
 #[derive(Debug, Subcommand)]
 pub enum AclVerb {
-    /// Permit a user something.
+    /// Allow a user an operation.
     #[command(after_help = "\
 Examples:
   ringmain acl allow --user billing --operation read --topic orders
   ringmain acl allow --user billing --operation read --group billing- --prefix
   ringmain acl allow --user ops --operation all --cluster")]
     Allow(ChangeArguments),
-    /// Forbid a user something, whatever else permits it.
+    /// Deny a user an operation, overriding any ACL that allows it.
     #[command(after_help = "\
 Examples:
   ringmain acl deny --user '*' --operation all --topic salaries
   ringmain acl deny --user billing --operation write,delete --topic '*'")]
     Deny(ChangeArguments),
-    /// Take permissions and bans back.
+    /// Remove allow and deny ACLs.
     #[command(after_help = "\
 Examples:
   ringmain acl remove --user billing --operation read --topic orders")]
     Remove(ChangeArguments),
-    /// List permissions and bans.
+    /// List allow and deny ACLs.
     List(ListArguments),
-    /// Only tell in the log what would be refused, or refuse it.
+    /// Only log what ACLs would deny, or enforce them.
     Trial(TrialArguments),
 }
 
-/// Runs one of them.
+/// Runs an `acl` subcommand.
 pub fn run(verb: &AclVerb, format: Format) -> Result<(), Failure> {
     match verb {
         AclVerb::Allow(arguments) => change::run(arguments, Change::Allow, format),
@@ -53,7 +53,7 @@ pub fn run(verb: &AclVerb, format: Format) -> Result<(), Failure> {
     }
 }
 
-/// How to reach a broker, for commands whose `--user` is not who asks.
+/// The connection flags of commands whose `--user` is their subject rather than the caller.
 #[derive(Debug, Args)]
 pub(crate) struct BrokerForOthers {
     /// Native address of the broker, or several separated by commas.
@@ -64,7 +64,7 @@ pub(crate) struct BrokerForOthers {
     timeout: Option<Duration>,
     #[command(flatten)]
     tls: TlsArguments,
-    /// The user to log in as, where the broker asks for that: --user is whom the command concerns.
+    /// The user to log in as, if the broker requires it; --user is the subject of the command.
     #[arg(long = "as", env = "RINGMAIN_USER", value_name = "NAME", help_heading = "Login")]
     login: Option<String>,
     /// The file whose first line is the password of the user who logs in; - reads it from stdin.

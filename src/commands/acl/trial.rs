@@ -16,7 +16,7 @@ Examples:
   ringmain acl trial on
   ringmain acl trial off")]
 pub struct TrialArguments {
-    /// on: nothing is refused, and the log has each refusal that would come, with the command that permits it. off: it is refused.
+    /// on: nothing is denied, and each would-be denial is logged with the command that allows it. off: ACLs are enforced.
     #[arg(value_enum)]
     trial: Trial,
     #[command(flatten)]
@@ -29,13 +29,13 @@ enum Trial {
     Off,
 }
 
-/// Begins or ends a trial on all nodes.
+/// Turns trial mode on or off on all nodes.
 pub(super) fn run(arguments: &TrialArguments, format: Format) -> Result<(), Failure> {
     let is_on = arguments.trial == Trial::On;
     let request = AlterAclsRequest { trial: Some(is_on), ..AlterAclsRequest::default() };
     with_client(&arguments.broker.broker(), async |client| Ok(client.alter_acls(request.clone()).await?))?;
     let words = if is_on {
-        "what permissions would refuse is told in the log of each node, and done\n"
+        "requests that ACLs would deny are logged on each node and executed\n"
     } else {
         "what nobody has permitted is refused, by nodes that take logins\n"
     };

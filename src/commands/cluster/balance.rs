@@ -22,7 +22,7 @@ use crate::output::{Table, write_document, write_text};
 use crate::session::with_client;
 use crate::time::parse_duration;
 
-/// In bytes a second: nobody waits for a balance.
+/// The default throttle in bytes per second. Balancing is not urgent.
 const THROTTLE_DEFAULT: u64 = 32 << 20;
 
 #[derive(Debug, Args)]
@@ -31,14 +31,14 @@ Examples:
   ringmain cluster balance
   ringmain cluster balance --dry-run > plan.json   # for `cluster reassign`
 
-It spreads copies over racks first. Half of what a partition weighs is that it is there, half is its part of the records
+It spreads replicas over racks first. Half of what a partition weighs is that it is there, half is its part of the records
 that come while it is measured. The throttle is 32MiB unless it is given. Nothing is begun while something is wrong, or
 is moving already.")]
 pub struct BalanceArguments {
     /// Print the plan, and move nothing.
     #[arg(long, conflicts_with_all = ["throttle", "wait"])]
     dry_run: bool,
-    /// How long the load of partitions is measured; 0 goes by their number alone.
+    /// How long to measure the load of partitions; 0 balances by count alone.
     #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = parse_measure)]
     measure: Duration,
     #[command(flatten)]
@@ -59,7 +59,7 @@ struct Document {
     layout: LayoutDocument,
 }
 
-/// Plans moves, and begins them.
+/// Plans the moves and starts them.
 pub(super) fn run(arguments: &BalanceArguments, format: Format) -> Result<(), Failure> {
     with_client(&arguments.broker, async |client| {
         let loads = measure(&client, arguments.measure).await?;
@@ -112,7 +112,7 @@ pub(super) fn run(arguments: &BalanceArguments, format: Format) -> Result<(), Fa
     })
 }
 
-/// Moves would add to whatever is wrong.
+/// Checks that the cluster is healthy and idle, because moves would add to any problem.
 async fn check_calm(
     client: &Client,
     cluster: &ClusterDescription,
@@ -125,7 +125,7 @@ async fn check_calm(
         .hint("see `ringmain cluster health`"))
 }
 
-/// The records that each partition gets within that time, by topic and index.
+/// Returns the number of records that each partition receives within `span`, by topic and index.
 async fn measure(client: &Client, span: Duration) -> Result<BTreeMap<String, Vec<u64>>, Failure> {
     if span.is_zero() {
         return Ok(BTreeMap::new());
@@ -144,7 +144,7 @@ async fn measure(client: &Client, span: Duration) -> Result<BTreeMap<String, Vec
     Ok(topics.iter().map(of_topic).collect())
 }
 
-/// What each node has, and is going to.
+/// Renders each node's replicas, leaders and load before and after the moves.
 fn table(layout: &LayoutResponse, before: &[Partition], after: &[Partition]) -> String {
     let mut table = Table::new(&[">NODE", "RACK", ">COPIES", ">LEADS", ">OF THE LOAD"]);
     let all: u64 = before.iter().map(|partition| partition.load * partition.nodes.len() as u64).sum();

@@ -21,10 +21,10 @@ Examples:
 Nothing new goes to the node, its partitions move to others, and then it is no member any more: stop it. A node that is
 dead goes without its help. If some partitions have nowhere to go, they are named and nothing moves.")]
 pub struct DecommissionArguments {
-    /// Number of the node.
+    /// The node's id.
     #[arg(value_parser = parse_node)]
     node: NodeId,
-    /// Let it stay after all. What has begun to move goes on; `cluster reassign --cancel` takes that back.
+    /// Keep the node after all. Moves that have begun continue; `cluster reassign --cancel` reverts them.
     #[arg(long, conflicts_with_all = ["throttle", "wait"])]
     cancel: bool,
     #[command(flatten)]
@@ -33,7 +33,7 @@ pub struct DecommissionArguments {
     broker: BrokerArguments,
 }
 
-/// Lets a node leave, or stay.
+/// Starts or cancels the decommissioning of a node.
 pub(super) fn run(arguments: &DecommissionArguments, format: Format) -> Result<(), Failure> {
     let (node, stays) = (arguments.node, arguments.cancel);
     let has_left = |layout: &LayoutResponse| layout.former_nodes.contains(&node);

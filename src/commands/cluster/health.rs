@@ -15,11 +15,11 @@ use crate::output::{write_document, write_text};
 use crate::session::{if_known, with_client};
 use crate::time::parse_duration;
 
-/// Exit code where something is not as it should be.
+/// Exit code of an unhealthy node.
 const EXIT_UNHEALTHY: u8 = 10;
-/// Between two questions while it is waited.
+/// The polling interval while waiting.
 const ASKED_EVERY: Duration = Duration::from_millis(200);
-/// A broker has so long to answer the last of them.
+/// The minimum timeout of the last poll.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
@@ -32,14 +32,14 @@ It asks one node: of several in --broker the first that answers. Ask each node b
 
 Exit code 0 means healthy, 10 that something is wrong, 1 that no broker could be asked.")]
 pub struct HealthArguments {
-    /// Wait until it is healthy, for so many seconds at most; a broker that cannot be reached is waited for too.
+    /// Wait at most this many seconds until the node is healthy; also waits for an unreachable broker.
     #[arg(long, value_name = "SECONDS", value_parser = parse_duration)]
     wait: Option<Duration>,
     #[command(flatten)]
     broker: BrokerArguments,
 }
 
-/// Says whether the node that answers is healthy, and what is wrong if it is not.
+/// Prints whether the responding node is healthy, and its problems if it is not.
 pub(super) fn run(arguments: &HealthArguments, format: Format) -> Result<(), Failure> {
     let until = arguments.wait.map(|wait| instant() + wait);
     let health = loop {
@@ -75,13 +75,13 @@ pub(super) fn run(arguments: &HealthArguments, format: Format) -> Result<(), Fai
     Err(Failure::with_exit(EXIT_UNHEALTHY, "unhealthy", words))
 }
 
-/// The same broker, which may take no longer than what is left until `until`.
+/// Returns the broker arguments with the timeout capped at the time left until `until`.
 fn in_time(broker: &BrokerArguments, until: Option<Instant>) -> BrokerArguments {
     let left = until.map(|until| until.saturating_duration_since(instant()).max(ANSWERS_WITHIN));
     BrokerArguments { timeout: broker.timeout.into_iter().chain(left).min(), ..broker.clone() }
 }
 
-/// One line; in a cluster with its nodes.
+/// Returns the line for a healthy node, which in a cluster lists the nodes.
 fn healthy_words(health: &HealthDocument) -> String {
     let nodes: Vec<String> = health.nodes.iter().map(|node| node.node.to_string()).collect();
     let others =
@@ -89,7 +89,7 @@ fn healthy_words(health: &HealthDocument) -> String {
     format!("healthy: node {}, shards {}{others}\n", health.node, health.shards)
 }
 
-/// Lets a moment pass, if `until` is not over.
+/// Sleeps for one polling interval, unless `until` has passed. Returns whether time was left.
 fn pause_before(until: Instant) -> bool {
     let left = until.saturating_duration_since(instant());
     std::thread::park_timeout(left.min(ASKED_EVERY));

@@ -27,7 +27,7 @@ pub struct InfoArguments {
     broker: BrokerArguments,
 }
 
-/// Prints the nodes of the cluster, and what the shards of the one that answers hold and have done.
+/// Prints the cluster's nodes, and the memory and counters of the responding node's shards.
 pub(super) fn run(arguments: &InfoArguments, format: Format) -> Result<(), Failure> {
     let (stats, cluster, drivers, latencies, layout) = with_client(&arguments.broker, async |client| {
         let stats = client.stats().await?;
@@ -51,7 +51,7 @@ pub(super) fn run(arguments: &InfoArguments, format: Format) -> Result<(), Failu
     }
 }
 
-/// The nodes of a cluster, and what is wrong between them; nothing where there is only one.
+/// Renders the cluster's nodes and the problems between them. Empty for a single node.
 fn nodes(cluster: &ClusterDescription, drivers: &[NodeDriver]) -> String {
     if cluster.nodes.len() < 2 {
         return String::new();
@@ -82,7 +82,7 @@ fn nodes(cluster: &ClusterDescription, drivers: &[NodeDriver]) -> String {
     format!("{}{problems}\n", table.render())
 }
 
-/// Racks, who has come and gone, and what is under way: a line each, below an empty one.
+/// Renders racks, membership changes and operations in progress, one per line after a blank line.
 fn history(layout: &LayoutResponse) -> String {
     let members = layout.nodes.iter().filter_map(|member| {
         let rack = member.rack.as_ref().map(|rack| format!("is in rack {rack}"));
@@ -100,12 +100,12 @@ fn history(layout: &LayoutResponse) -> String {
     if lines.is_empty() { lines } else { format!("\n{lines}") }
 }
 
-/// What carries out the IO of a node; empty where that is not known.
+/// Returns a node's IO driver, or an empty string if it is unknown.
 fn driver_of(drivers: &[NodeDriver], node: NodeId) -> &str {
     drivers.iter().find(|driver| driver.node == node).map_or("", |driver| &driver.driver)
 }
 
-/// Why nodes do without io_uring, and what would allow it: a line each.
+/// Renders a line for each node without io_uring: why, and what would enable it.
 fn without_uring(drivers: &[NodeDriver]) -> String {
     let without = drivers.iter().filter(|driver| !driver.reason.is_empty());
     let line = |NodeDriver { node, driver, reason }: &NodeDriver| {
@@ -114,7 +114,7 @@ fn without_uring(drivers: &[NodeDriver]) -> String {
     without.map(line).collect()
 }
 
-/// A line about the node, the cluster's nodes, a table of all numbers, a shard a column.
+/// Renders a line about the node, the cluster's nodes, and a table of all counters with one column per shard.
 fn text(stats: &StatsResponse, cluster: Option<&ClusterDescription>, drivers: &[NodeDriver]) -> String {
     let mut head = vec!["".to_owned()];
     head.extend(stats.shards.iter().map(|stats| format!(">SHARD {}", stats.shard)));
@@ -137,7 +137,7 @@ fn text(stats: &StatsResponse, cluster: Option<&ClusterDescription>, drivers: &[
     )
 }
 
-/// By name, in the order in which the first shard tells them: what each shard says.
+/// Returns each shard's values by name, in the order in which the first shard reports them.
 fn rows(stats: &StatsResponse) -> Vec<(String, BTreeMap<u16, String>)> {
     let mut rows: Vec<(String, BTreeMap<u16, String>)> = Vec::new();
     let mut put =

@@ -24,21 +24,21 @@ use crate::common::Format;
 
 #[derive(Debug, Subcommand)]
 pub enum ClusterVerb {
-    /// Show the cluster's nodes and shards: what they hold in memory and on disk, and what they have done.
+    /// Show the cluster's nodes and shards: their memory and disk usage, and their counters.
     Info(InfoArguments),
-    /// Say whether the node serves as it should; exit code 10 where it does not.
+    /// Check whether the node is healthy; exit code 10 if it is not.
     Health(HealthArguments),
-    /// Move partitions to other nodes, or give them more or fewer copies; show how far that is.
+    /// Move partitions to other nodes or change their number of replicas, and show the progress.
     Reassign(ReassignArguments),
-    /// Move everything away from a node, and take it out of the cluster.
+    /// Move all partitions off a node and remove it from the cluster.
     Decommission(DecommissionArguments),
-    /// Spread copies and leaders evenly over the nodes, by their number and their load.
+    /// Spread replicas and leaders evenly over the nodes, by count and by load.
     Balance(BalanceArguments),
-    /// Go on without data directories that are lost for good; says first what that costs.
+    /// Recover without data directories that are permanently lost; first shows what may be lost.
     Recover(RecoverArguments),
 }
 
-/// Runs one of them.
+/// Runs a `cluster` subcommand.
 pub fn run(verb: &ClusterVerb, format: Format) -> Result<(), Failure> {
     match verb {
         ClusterVerb::Info(arguments) => info::run(arguments, format),

@@ -1,4 +1,4 @@
-//! What the commands share that move partitions: their flags, asking for moves, waiting for them, and showing how far they are.
+//! Code shared by the commands that move partitions: their flags, and requesting, awaiting and displaying moves.
 
 use std::time::{Duration, Instant};
 
@@ -16,22 +16,22 @@ use crate::session::Interrupts;
 use crate::size::parse_size;
 use crate::time::parse_duration;
 
-/// Partitions of one request, whose body has room for the longest names.
+/// Maximum number of partitions in one request, so that its body fits even with the longest names.
 pub(super) const MOVES_A_REQUEST: usize = 2_000;
-/// Between two questions while it is waited.
+/// The polling interval while waiting.
 pub(super) const ASKED_EVERY: Duration = Duration::from_millis(250);
-/// The exit code after Ctrl-C, as shells have it.
+/// The exit code after Ctrl-C, by shell convention.
 const EXIT_INTERRUPTED: u8 = 130;
-/// What is said then.
+/// The message after Ctrl-C.
 const INTERRUPTED: &str =
     "interrupted: only the waiting ends, and the move goes on; see `ringmain cluster reassign --status`";
 
 #[derive(Debug, Args)]
 pub(super) struct MoveArguments {
-    /// Bytes a second that each node may send, and receive, for moves until none is left; off for any number.
+    /// Bytes per second that each node may send, and receive, for moves until all are done; off for no limit.
     #[arg(long, value_name = "SIZE|off", value_parser = parse_throttle)]
     pub(super) throttle: Option<u64>,
-    /// Wait until it is done, for so many seconds at most; it goes on without this command.
+    /// Wait at most this many seconds until the moves are done; they continue without this command.
     #[arg(long, value_name = "SECONDS", value_parser = parse_duration)]
     wait: Option<Duration>,
 }
@@ -46,7 +46,7 @@ fn parse_throttle(text: &str) -> Result<u64, String> {
 }
 
 impl MoveArguments {
-    /// How the cluster stands; where it is to be waited, once it `is_done` or time is up.
+    /// Returns the cluster's layout. With `--wait`, returns once it `is_done` or the time is up.
     pub(super) async fn layout(
         &self,
         client: &Client,
@@ -84,7 +84,7 @@ impl MoveArguments {
         }
     }
 
-    /// Fails if it was to be waited for something that is not done.
+    /// Fails if `--wait` was given and the operation is not done.
     pub(super) fn check_waited(&self, is_done: bool) -> Result<(), Failure> {
         if is_done || self.wait.is_none() {
             return Ok(());
@@ -94,12 +94,12 @@ impl MoveArguments {
     }
 }
 
-/// Whether nothing moves, or is going to. A node that has yet to learn of its cluster knows no members.
+/// Returns whether no move is in progress or planned. A node that has not yet learned of its cluster knows no members.
 pub(super) fn is_at_rest(layout: &LayoutResponse) -> bool {
     layout.moves.is_empty() && layout.moves_planned == 0 && !layout.nodes.is_empty()
 }
 
-/// Asks for these moves.
+/// Requests these moves.
 pub(super) async fn ask_for(
     client: &Client,
     moves: &[PartitionMove],
@@ -118,12 +118,12 @@ pub(super) async fn ask_for(
     Ok(())
 }
 
-/// Numbers of nodes with commas between them.
+/// Formats node ids as a comma-separated list.
 pub(super) fn list(nodes: &[NodeId]) -> String {
     nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
-/// The moves under way, and what they wait for.
+/// Renders the moves in progress and what they wait for.
 pub(super) fn status(layout: &LayoutResponse) -> String {
     if layout.under_way.is_empty() {
         return "nothing is moving\n".to_owned();

@@ -1,4 +1,4 @@
-//! Groups that had read records which a recovery has lost. New records get those offsets again, and the groups would pass over them.
+//! Rewinds groups that had read records lost in a recovery. New records reuse those offsets, and the groups would skip them.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +9,10 @@ use ringmain_wire::native::layout::{Orphan, RecoverResponse};
 use crate::common::Format;
 use crate::failure::{Failure, note};
 
-/// Where partitions ended when they went on.
+/// The end offsets of the partitions when they were recovered.
 type Ends<'a> = BTreeMap<(&'a str, PartitionIndex), Offset>;
 
-/// Sets them back to where their partitions went on, and says so; of a group that has consumers, what people have to do.
+/// Rewinds such groups to the recovered end offsets and reports it. For a group with consumers, reports what the operator must do.
 pub(super) async fn set_back(client: &Client, loss: &RecoverResponse, format: Format) -> Result<(), Failure> {
     let ends = ends_of(loss);
     if ends.is_empty() {
@@ -49,13 +49,13 @@ pub(super) async fn set_back(client: &Client, loss: &RecoverResponse, format: Fo
     Ok(())
 }
 
-/// Those that are known: a node that could not be asked may have any.
+/// Returns the known end offsets. A node that could not be queried may have any.
 fn ends_of(loss: &RecoverResponse) -> Ends<'_> {
     let end = |orphan: &Orphan| orphan.end.or(is_wholly_lost(orphan, loss).then_some(Offset::ZERO));
     loss.partitions.iter().filter_map(|it| Some(((it.topic.as_str(), it.index), end(it)?))).collect()
 }
 
-/// Whether all nodes that had a copy of a partition have other disks now.
+/// Returns whether all nodes that had a replica of the partition now have other disks.
 pub(super) fn is_wholly_lost(orphan: &Orphan, loss: &RecoverResponse) -> bool {
     orphan.nodes.iter().all(|node| loss.emptied.contains(node))
 }

@@ -1,4 +1,4 @@
-//! Plans of moves, in the JSON of `kafka-reassign-partitions`.
+//! Reassignment plans, in the JSON format of `kafka-reassign-partitions`.
 
 use std::collections::BTreeSet;
 use std::io::Read;
@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::failure::Failure;
 
-/// A plan for 100,000 partitions is far smaller.
+/// Maximum file size. A plan for 100,000 partitions is far smaller.
 const BYTES_MAX: u64 = 64 << 20;
 const FORM: &str = r#"a plan looks like {"version": 1, "partitions": [{"topic": "orders", "partition": 0, "replicas": [1, 2, 4]}]}"#;
 
-/// Where partitions are to be.
+/// The target placement of partitions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Plan {
     #[serde(default = "version")]
@@ -22,12 +22,12 @@ pub(super) struct Plan {
     pub(super) partitions: Vec<Entry>,
 }
 
-/// One of them. Kafka's tool also names directories, of which a node has one.
+/// One partition's target. Kafka's tool also names log directories, but a node has only one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Entry {
     pub(super) topic: String,
     pub(super) partition: u32,
-    /// The one to lead first.
+    /// The preferred leader comes first.
     pub(super) replicas: Vec<u32>,
 }
 
@@ -40,7 +40,7 @@ impl Entry {
         Self { topic: topic.to_owned(), partition, replicas: nodes.iter().map(|node| node.get()).collect() }
     }
 
-    /// As a broker is asked for it.
+    /// Converts the entry to the move to request from a broker.
     pub(super) fn wanted(&self) -> PartitionMove {
         let nodes = Some(self.replicas.iter().copied().map(NodeId).collect());
         PartitionMove { topic: self.topic.clone(), index: PartitionIndex(self.partition), nodes }
@@ -52,7 +52,7 @@ impl Plan {
         Self { version: version(), partitions }
     }
 
-    /// The one in a file; `-` is stdin.
+    /// Reads a plan from a file; `-` is stdin.
     pub(super) fn read(path: &Path) -> Result<Self, Failure> {
         let mut bytes = Vec::new();
         let read = if path == Path::new("-") {
@@ -86,7 +86,7 @@ impl Plan {
         Ok(plan)
     }
 
-    /// In one line.
+    /// Returns the plan as one line of JSON.
     pub(super) fn json(&self) -> String {
         serde_json::to_string(self).expect("a plan has text for keys")
     }

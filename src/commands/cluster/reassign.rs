@@ -27,7 +27,7 @@ use crate::session::with_client;
 
 A plan is the JSON of kafka-reassign-partitions; the first node of a partition is to lead it:
   {"partitions": [{"topic": "orders", "partition": 0, "replicas": [4, 1, 2]}]}
-New copies are filled before old ones go, so a move never lowers redundancy."#)]
+New replicas catch up before old ones go, so a move never lowers redundancy."#)]
 pub struct ReassignArguments {
     /// Move partitions to the nodes that this file names; - is stdin.
     #[arg(long, value_name = "FILE")]
@@ -35,7 +35,7 @@ pub struct ReassignArguments {
     /// Show what is moving, how much is left, and what it waits for.
     #[arg(long, conflicts_with_all = ["plan", "cancel", "throttle"])]
     status: bool,
-    /// Take back the moves under way; with --plan only those of its partitions.
+    /// Cancel the moves in progress; with --plan only those of its partitions.
     #[arg(long)]
     cancel: bool,
     #[command(flatten)]
@@ -47,17 +47,17 @@ pub struct ReassignArguments {
 /// Fields may only be added: programs read them.
 #[derive(Serialize)]
 struct Document {
-    /// Where the partitions of a plan were.
+    /// The previous placement of the plan's partitions.
     #[serde(skip_serializing_if = "Option::is_none")]
     before: Option<Plan>,
-    /// How many moves were taken back.
+    /// The number of cancelled moves.
     #[serde(skip_serializing_if = "Option::is_none")]
     cancelled: Option<usize>,
     #[serde(flatten)]
     layout: LayoutDocument,
 }
 
-/// Begins moves, takes them back, or only shows them.
+/// Starts, cancels or only shows moves.
 pub(super) fn run(arguments: &ReassignArguments, format: Format) -> Result<(), Failure> {
     let plan = arguments.plan.as_deref().map(Plan::read).transpose()?;
     let throttle = arguments.moves.throttle;
@@ -78,7 +78,7 @@ pub(super) fn run(arguments: &ReassignArguments, format: Format) -> Result<(), F
             }
         }
         if format == Format::Text {
-            // Before it is waited: whoever interrupts that may want to go back.
+            // Print this before waiting: a user who interrupts the wait may want to roll back.
             before.iter().try_for_each(tell_way_back)?;
             cancelled
                 .iter()
@@ -99,7 +99,7 @@ fn tell_way_back(before: &Plan) -> Result<(), Failure> {
     write_text(&format!("to go back, use this plan:\n{}\n", before.json()))
 }
 
-/// Gives where the partitions were: those that are moving already, before that began.
+/// Starts a plan and returns the previous placement. For a partition that is already moving, that is its placement before that move.
 async fn begin(client: &Client, plan: &Plan, throttle: Option<u64>, format: Format) -> Result<Plan, Failure> {
     let layout = client.layout(true).await?;
     let topics: BTreeMap<&str, _> =
@@ -118,13 +118,13 @@ async fn begin(client: &Client, plan: &Plan, throttle: Option<u64>, format: Form
     let wanted: Vec<PartitionMove> = plan.partitions.iter().map(Entry::wanted).collect();
     let asked = moves::ask_for(client, &wanted, throttle).await;
     if asked.is_err() && wanted.len() > moves::MOVES_A_REQUEST && format == Format::Text {
-        // The first ones may be moving.
+        // The first partitions may already be moving.
         tell_way_back(&before)?;
     }
     asked.map(|()| before)
 }
 
-/// Gives how many moves are taken back.
+/// Cancels moves and returns how many.
 async fn cancel(client: &Client, plan: Option<&Plan>, throttle: Option<u64>) -> Result<usize, Failure> {
     let layout = client.layout(false).await?;
     if let Some(leaving) = layout.nodes.iter().find(|node| node.is_leaving).filter(|_| plan.is_none()) {

@@ -29,7 +29,7 @@ Examples:
 For a cluster that has no majority because data directories are lost for good. Start all nodes first, those with empty
 ones, and ask a node that has its data. It lists what may be lost, and goes on only with the cluster's name.")]
 pub struct RecoverArguments {
-    /// The name of the cluster, as the command shows it: accepts the loss. On a terminal it is asked for.
+    /// The name of the cluster, as the command shows it, to accept the loss. On a terminal it is prompted for.
     #[arg(long, value_name = "NAME", value_parser = |text: &str| Uuid::parse_str(text).map_err(|error| error.to_string()))]
     cluster: Option<Uuid>,
     /// How long to wait until everything has a leader again.
@@ -39,7 +39,7 @@ pub struct RecoverArguments {
     broker: BrokerArguments,
 }
 
-/// All that run: the loss is accepted for the whole cluster, and each knows only of its own copies.
+/// Clients for all running nodes. The loss is accepted for the whole cluster, and each node knows only its own replicas.
 struct Nodes {
     asked: Client,
     others: Vec<Client>,
@@ -77,7 +77,7 @@ impl Nodes {
         Ok(Self { asked, others })
     }
 
-    /// What all of them say together.
+    /// Returns the combined loss report of all nodes.
     async fn loss(&self) -> Result<RecoverResponse, Failure> {
         let mut loss = self.asked.recover(None).await?;
         for other in &self.others {
@@ -92,7 +92,7 @@ impl Nodes {
     }
 }
 
-/// Each partition once and in order, with the copy that reaches furthest.
+/// Sorts the partitions and keeps one entry for each, that of the longest replica.
 fn keep_longest(all: &mut Vec<Orphan>) {
     all.sort_by(|one, other| (&one.topic, one.index, other.end).cmp(&(&other.topic, other.index, one.end)));
     all.dedup_by(|one, other| (&one.topic, one.index) == (&other.topic, other.index));
@@ -102,7 +102,7 @@ fn is_whole(loss: &RecoverResponse) -> bool {
     loss.has_controller && loss.partitions.is_empty()
 }
 
-/// Says what has no leader, and lets it go on if people accept that.
+/// Lists what has no leader, and recovers it if the operator accepts the loss.
 pub(super) fn run(arguments: &RecoverArguments, format: Format) -> Result<(), Failure> {
     with_client(&arguments.broker, async |client| {
         let nodes = Nodes::around(client, &arguments.broker, format).await?;
@@ -180,7 +180,7 @@ fn ask_for_name() -> Result<Option<Uuid>, Failure> {
     Ok(line.trim().parse().ok())
 }
 
-/// What may be lost.
+/// Renders what may be lost.
 fn costs(loss: &RecoverResponse) -> String {
     let mut text = format!("cluster {}\n", Uuid::from_bytes(loss.cluster_id));
     if !loss.emptied.is_empty() {

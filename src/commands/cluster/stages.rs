@@ -5,7 +5,7 @@ use ringmain_wire::native::messages::StageLatency;
 
 use crate::output::Table;
 
-/// A line a stage.
+/// Renders one line per stage.
 pub(super) fn text(stages: &[StageLatency]) -> String {
     let mut table = Table::new(&["STAGE, µs", ">COUNT", ">P50", ">P99", ">P99.9", ">MAX"]);
     for StageDocument { stage, count, p50_us, p99_us, p999_us, max_us } in StageDocument::of(stages) {

@@ -1,4 +1,4 @@
-//! `group delete`.
+//! `group delete`: deletes consumer groups.
 
 use clap::Args;
 use ringmain_admin::documents::DeletedGroupsDocument;
@@ -15,14 +15,14 @@ Examples:
   ringmain group delete billing
   ringmain group delete billing-test-1 billing-test-2")]
 pub struct DeleteArguments {
-    /// Their names.
+    /// Names of the groups.
     #[arg(required = true, value_name = "GROUP")]
     groups: Vec<String>,
     #[command(flatten)]
     broker: BrokerArguments,
 }
 
-/// Deletes groups one after the other; the first that cannot go ends it.
+/// Deletes the groups in order, stopping at the first failure.
 pub(super) fn run(arguments: &DeleteArguments, format: Format) -> Result<(), Failure> {
     let mut deleted = Vec::new();
     let ended = with_client(&arguments.broker, async |client| {
@@ -37,7 +37,7 @@ pub(super) fn run(arguments: &DeleteArguments, format: Format) -> Result<(), Fai
         }
         Ok(())
     });
-    // Also where another one could not go.
+    // Report the deleted groups even if a later deletion failed.
     if format == Format::Json && !deleted.is_empty() {
         write_document(&DeletedGroupsDocument { groups: deleted })?;
     }

@@ -1,4 +1,4 @@
-//! `group describe`.
+//! `group describe`: shows the state, offsets and members of a consumer group.
 
 use clap::Args;
 use ringmain_admin::consumers::{GroupStatus, Share, age, look};
@@ -17,7 +17,7 @@ Examples:
   ringmain group describe billing
   ringmain group describe billing --format json")]
 pub struct DescribeArguments {
-    /// Its name.
+    /// Name of the group.
     group: String,
     #[command(flatten)]
     broker: BrokerArguments,

@@ -1,4 +1,4 @@
-//! `group explain`.
+//! `group explain`: diagnoses a consumer group.
 
 use clap::Args;
 use ringmain_admin::consumers::{explain, look};
@@ -17,13 +17,13 @@ Examples:
   ringmain group explain billing
   ringmain group explain billing --format json")]
 pub struct ExplainArguments {
-    /// Its name.
+    /// Name of the group.
     group: String,
     #[command(flatten)]
     broker: BrokerArguments,
 }
 
-/// Says what there is to say of a group: what is so, and below it what to do.
+/// Prints the findings for a group, each followed by advice.
 pub(super) fn run(arguments: &ExplainArguments, format: Format) -> Result<(), Failure> {
     let standing =
         with_client(&arguments.broker, async |client| match look(&client, &arguments.group).await {

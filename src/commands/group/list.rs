@@ -1,4 +1,4 @@
-//! `group list`.
+//! `group list`: lists consumer groups.
 
 use clap::Args;
 use ringmain_admin::documents::GroupsDocument;
@@ -15,14 +15,14 @@ Examples:
   ringmain group list
   ringmain group list billing- --format json")]
 pub struct ListArguments {
-    /// Only those whose names begin so.
+    /// List only groups whose names start with this prefix.
     #[arg(default_value = "", hide_default_value = true)]
     prefix: String,
     #[command(flatten)]
     broker: BrokerArguments,
 }
 
-/// Prints groups by name.
+/// Prints the groups, ordered by name.
 pub(super) fn run(arguments: &ListArguments, format: Format) -> Result<(), Failure> {
     let groups =
         with_client(&arguments.broker, async |client| Ok(client.list_groups(&arguments.prefix).await?))?;

@@ -1,4 +1,4 @@
-//! `ringmain group …`.
+//! `ringmain group …`: commands that manage consumer groups.
 
 mod delete;
 mod describe;
@@ -21,9 +21,9 @@ use crate::common::Format;
 pub enum GroupVerb {
     /// List the consumer groups.
     List(ListArguments),
-    /// Show a group: its consumers, what each reads, and how far it is.
+    /// Show a group's consumers, their assignments and their progress.
     Describe(DescribeArguments),
-    /// Say why a group lags, is stuck or rebalances, and what to do.
+    /// Explain why a group lags, is stuck or rebalances, and what to do.
     Explain(ExplainArguments),
     /// Set the offsets of a group without consumers.
     Seek(SeekArguments),
@@ -31,7 +31,7 @@ pub enum GroupVerb {
     Delete(DeleteArguments),
 }
 
-/// Runs one of them.
+/// Runs a `group` subcommand.
 pub fn run(verb: &GroupVerb, format: Format) -> Result<(), Failure> {
     match verb {
         GroupVerb::List(arguments) => list::run(arguments, format),

@@ -1,4 +1,4 @@
-//! `group seek`.
+//! `group seek`: resets the committed offsets of a consumer group.
 
 use clap::Args;
 use ringmain_admin::consumers::{Move, Place, carry_out, plan};
@@ -17,31 +17,30 @@ use crate::topic::From;
 #[command(after_help = "\
 Examples:
   ringmain group seek billing --to start
-  ringmain group seek billing --to @-1h --dry-run   # where it would go on
+  ringmain group seek billing --to @-1h --dry-run   # where it would resume
   ringmain group seek billing --topic orders -p 3 --to 1042   # past a record
 
-Its consumers have to be stopped first. A group that does not exist begins with this, if --topic is given.")]
+Its consumers have to be stopped first. With --topic, a group that does not exist is created.")]
 pub struct SeekArguments {
-    /// Its name.
+    /// Name of the group.
     group: String,
-    /// Where it goes on in each partition: -N is that many records before the end; TIME is milliseconds, RFC 3339, or an age
-    /// such as -1h.
+    /// Where to resume in each partition: -N is that many records before the end; TIME is milliseconds, RFC 3339, or an age such as -1h.
     #[arg(long, value_name = "start|end|OFFSET|-N|@TIME", value_parser = From::parse, allow_hyphen_values = true)]
     to: From,
-    /// Only in this topic, in partitions too that it has not read yet [default: all that it has read].
+    /// Only this topic, including partitions that the group has not read yet [default: all that it has read].
     #[arg(long, value_name = "TOPIC")]
     topic: Option<String>,
     /// Only these partitions; may be repeated or separated by commas.
     #[arg(short = 'p', long = "partition", value_name = "PARTITION", requires = "topic", value_delimiter = ',', value_parser = within(0..=PARTITIONS_MAX - 1))]
     partitions: Vec<u32>,
-    /// Only say where it would go on.
+    /// Only print the new offsets, without committing them.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
     broker: BrokerArguments,
 }
 
-/// Moves a group, and prints from where to where.
+/// Resets a group's offsets and prints the old and new values.
 pub(super) fn run(arguments: &SeekArguments, format: Format) -> Result<(), Failure> {
     let SeekArguments { group, to, topic, partitions, dry_run, broker } = arguments;
     let place = Place { topic: topic.clone(), partitions: partitions.clone() };
@@ -67,8 +66,11 @@ fn refusal(group: &str, error: ClientError) -> Failure {
     match error {
         ClientError::Group { code: GroupErrorCode::UnknownMember, .. } => {
             let code = GroupErrorCode::NotEmpty.name();
-            Failure::failed(code, format!("group {group:?} has consumers, which would go on where they are"))
-                .hint(format!("stop them first; ringmain group describe {group} shows them"))
+            Failure::failed(
+                code,
+                format!("group {group:?} has consumers, which would continue from their current positions"),
+            )
+            .hint(format!("stop them first; ringmain group describe {group} shows them"))
         }
         error => error.into(),
     }

@@ -1,11 +1,11 @@
-//! A group that does not exist: which one may be meant.
+//! Suggests a similar name when a group does not exist.
 
 use ringmain_client::{Client, ClientError, GroupErrorCode};
 
 use crate::failure::Failure;
 use crate::suggest::nearest;
 
-/// What a user is told when a request about the group `name` failed.
+/// Converts the error of a request about the group `name` into a failure for the user.
 pub(super) async fn explain(client: &Client, name: &str, error: ClientError) -> Failure {
     let ClientError::Group { code: GroupErrorCode::UnknownGroup, .. } = &error else { return error.into() };
     let failure = Failure::failed(GroupErrorCode::UnknownGroup.name(), format!("there is no group {name:?}"));

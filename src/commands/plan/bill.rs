@@ -1,4 +1,4 @@
-//! What a cluster costs in a month of 30 days. No IO.
+//! Computes the cost of a cluster for a 30-day month. No IO.
 
 use serde::Serialize;
 
@@ -8,24 +8,24 @@ use super::units::{DAY, GB, hundredths};
 
 const MONTH_DAYS: f64 = 30.0;
 
-/// What is paid for.
+/// The billed resources of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Order {
     pub(super) nodes: u32,
-    /// Machines that hold only metadata, as other brokers have them.
+    /// The number of metadata-only machines, which other brokers need.
     pub(super) controllers: u32,
-    /// Of each node.
+    /// The disk size of each node.
     pub(super) disk_bytes: f64,
-    /// Of each node; none for what the prices say of each kind of disk.
+    /// The IOPS of each node. `None` uses the price file's value for each kind of disk.
     pub(super) iops: Option<f64>,
-    /// In a month.
+    /// Egress traffic per month.
     pub(super) egress_bytes: f64,
-    /// In a month.
+    /// Cross-zone traffic per month.
     pub(super) cross_zone_bytes: f64,
     pub(super) messages_a_day: Option<f64>,
 }
 
-/// A month with one kind of disk. Fields may only be added: programs read them.
+/// The monthly cost with one kind of disk. Programs parse it, so fields may only be added.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct Month {
     pub(super) disk: String,
@@ -43,7 +43,7 @@ pub(super) struct Month {
 }
 
 impl Order {
-    /// The cluster that is priced where nobody describes another.
+    /// The example cluster that is priced if the user describes none.
     pub(super) const EXAMPLE: Self = Self {
         nodes: 10,
         controllers: 3,
@@ -54,11 +54,11 @@ impl Order {
         messages_a_day: Some(1e9),
     };
 
-    /// What a load needs whose nodes and clients are spread evenly over so many zones.
+    /// Returns the resources for a load whose nodes and clients are spread evenly over `zones` zones.
     pub(super) fn for_load(load: &Load, zones: u32) -> Self {
         let zones = f64::from(zones.min(load.nodes));
         let elsewhere = (zones - 1.0) / zones;
-        // Copies go to the other zones first; further ones go anywhere.
+        // Replicas go to the other zones first. Any further ones may be in any zone.
         let apart = load.replication_factor.min(zones);
         let followers = apart - 1.0 + (load.replication_factor - apart) * elsewhere;
         let clients = (1.0 + f64::from(load.groups)) * elsewhere;
@@ -73,9 +73,9 @@ impl Order {
         }
     }
 
-    /// Its month with each kind of disk, the cheapest first.
+    /// Returns the monthly cost for each kind of disk, cheapest first.
     pub(super) fn months(&self, prices: &Prices) -> Vec<Month> {
-        // As price lists have it: the month of a machine is a whole number.
+        // As in price lists, a machine's monthly price is rounded to a whole number.
         let machine = |hour: f64| (hour * 24.0 * MONTH_DAYS).round();
         let count = f64::from(self.nodes);
         let each_node = machine(prices.machines.node_hour);
@@ -110,7 +110,7 @@ impl Order {
         months
     }
 
-    /// What a million of its messages cost where a month costs `total`, to a ten-thousandth.
+    /// Returns the cost of a million messages for the monthly cost `total`, rounded to four decimal places.
     pub(super) fn per_million_messages(&self, total: f64) -> Option<f64> {
         let millions = self.messages_a_day.filter(|&messages| messages > 0.0)? * MONTH_DAYS / 1e6;
         Some((total / millions * 1e4).round() / 1e4)

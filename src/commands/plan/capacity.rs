@@ -1,4 +1,4 @@
-//! `plan capacity`.
+//! `plan capacity`: prints the disk, network and partitions that a load needs.
 
 use clap::Args;
 use ringmain_wire::plural::counted;
@@ -19,20 +19,20 @@ Examples:
   ringmain plan capacity --from-cluster
   ringmain plan capacity --from-cluster --retention 30d --disk 2TB")]
 pub struct CapacityArguments {
-    /// The disk that each node is to have: says how full it gets, and how many such nodes are needed.
+    /// Disk size of each node: shows how full it gets and how many such nodes are needed.
     #[arg(long, value_name = "SIZE", value_parser = parse_room)]
     disk: Option<f64>,
     #[command(flatten)]
     load: LoadArguments,
 }
 
-/// Fields may only be added, here and below: programs read them.
+/// The JSON output. Programs parse it, so fields may only be added, here and in the types below.
 #[derive(Debug, Serialize)]
 struct CapacityDocument<'a> {
     load: LoadDocument,
     partitions: u64,
     each_node: ShareDocument,
-    /// Null where records have no second copy.
+    /// Null if records are not replicated.
     each_node_after_loss: Option<ShareDocument>,
     disk_needed_bytes: u128,
     /// Null without `--disk`.
@@ -40,7 +40,7 @@ struct CapacityDocument<'a> {
     measured: Option<&'a Measured>,
 }
 
-/// What a plan was made for.
+/// The load that a plan is based on.
 #[derive(Debug, Serialize)]
 pub(super) struct LoadDocument {
     write_bytes_per_second: u128,
@@ -70,11 +70,11 @@ struct ShareDocument {
 struct DiskDocument {
     bytes: u128,
     full_percent: f64,
-    /// Null where no number of them is enough.
+    /// Null if no number of nodes is enough.
     nodes_needed: Option<u32>,
 }
 
-/// Prints what each node receives, sends and keeps.
+/// Prints what each node receives, sends and stores.
 pub(super) fn run(arguments: &CapacityArguments, format: Format) -> Result<(), Failure> {
     let (load, measured) = arguments.load.find(format)?.ok_or_else(no_load)?;
     let disk = arguments.disk.map(|size| DiskDocument {
@@ -134,7 +134,7 @@ fn text(load: &Load, disk: Option<&DiskDocument>) -> String {
         lines.push(format!("a disk of {} would be {full} % full: {needed}", bytes(disk.bytes as f64)));
     }
     if load.replication_factor < 3.0 {
-        lines.push("with fewer than 3 copies, a lost node stops its partitions".to_owned());
+        lines.push("with fewer than 3 replicas, a lost node stops its partitions".to_owned());
     }
     format!("{}\n{}\n", table.render(), lines.join("\n"))
 }

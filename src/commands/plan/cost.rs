@@ -1,4 +1,4 @@
-//! `plan cost`.
+//! `plan cost`: prints the monthly cost of a cluster and possible savings.
 
 use std::fs::File;
 use std::io::Read;
@@ -21,7 +21,7 @@ use crate::failure::{EXIT_FAILED, Failure};
 use crate::number::within;
 use crate::output::{Table, write_document, write_text};
 
-/// What is longer is no price file.
+/// The maximum size of a price file.
 const FILE_BYTES_MAX: u64 = 64 << 10;
 
 #[derive(Debug, Args)]
@@ -34,42 +34,42 @@ Examples:
 Without --write or --from-cluster it prices an example, which the other flags change: 10 nodes with 20TB each, 3 controllers, 10TB of \
 egress, 50TB between zones, a billion messages a day.")]
 pub struct CostArguments {
-    /// A file with your prices; `ringmain plan prices` prints one to begin with.
+    /// A file with your prices; `ringmain plan prices` prints a template.
     #[arg(long, value_name = "FILE")]
     prices: Option<PathBuf>,
-    /// The disk of each node [default: what the load needs].
+    /// Disk size of each node [default: what the load needs].
     #[arg(long, value_name = "SIZE", value_parser = parse_room)]
     disk: Option<f64>,
-    /// IOPS that are ordered for each node [default: as the prices say].
+    /// Provisioned IOPS of each node [default: from the prices].
     #[arg(long, value_name = "N", value_parser = between(0.0, 1e7))]
     iops: Option<f64>,
-    /// What leaves the provider's network in a month.
+    /// Traffic that leaves the provider's network per month.
     #[arg(long, value_name = "SIZE", value_parser = parse_bytes)]
     egress: Option<f64>,
-    /// What goes from zone to zone in a month [default: what the load sends].
+    /// Traffic between zones per month [default: what the load sends].
     #[arg(long, value_name = "SIZE", value_parser = parse_bytes)]
     cross_zone: Option<f64>,
     /// Zones over which the nodes and clients of a load are spread [default: 3].
     #[arg(long, value_name = "N", value_parser = within(1..=100_u32), conflicts_with = "cross_zone")]
     zones: Option<u32>,
-    /// Machines for metadata alone, to compare with brokers that need them.
+    /// Metadata-only machines, to compare with brokers that need them.
     #[arg(long, value_name = "N", value_parser = within(0..=NODES_MAX))]
     controllers: Option<u32>,
-    /// Messages a day, for the cost of a million.
+    /// Messages per day, to compute the cost per million.
     #[arg(long, value_name = "N", value_parser = between(1.0, 1e15))]
     messages: Option<f64>,
-    /// Reckon savings on this sum a month, instead of on the cluster's.
+    /// Compute savings on this monthly total instead of the cluster's cost.
     #[arg(long, value_name = "SUM", value_parser = between(1.0, 1e12))]
     bill: Option<f64>,
     #[command(flatten)]
     load: LoadArguments,
 }
 
-/// Sums are for a month. Fields may only be added, here and below: programs read them.
+/// The JSON output, with monthly amounts. Programs parse it, so fields may only be added, here and in the types below.
 #[derive(Debug, Serialize)]
 struct CostDocument<'a> {
     currency: &'a str,
-    /// Nobody has described a cluster.
+    /// Whether the example is priced, because the user described no cluster.
     is_example: bool,
     nodes: u32,
     controllers: u32,
@@ -77,12 +77,12 @@ struct CostDocument<'a> {
     egress_bytes: u128,
     cross_zone_bytes: u128,
     messages_per_day: Option<u128>,
-    /// One for each kind of disk, the cheapest first.
+    /// The monthly cost for each kind of disk, cheapest first.
     months: Vec<Month>,
-    /// The kind of disk on whose month the savings are reckoned; null where it is a bill of its own.
+    /// The kind of disk whose monthly cost the savings are based on. Null if they are based on a separate bill.
     savings_disk: Option<String>,
     savings: Outlook,
-    /// Of the sum of `--bill`.
+    /// The cost per million messages, based on `--bill`.
     bill_per_million_messages: Option<f64>,
     operations: [Operation; 3],
     load: Option<LoadDocument>,
@@ -94,11 +94,11 @@ struct Operation {
     name: &'static str,
     before: f64,
     after: f64,
-    /// Null where it cost nothing before.
+    /// Null if the cost before was zero.
     reduction_percent: Option<f64>,
 }
 
-/// Prints what a month costs, and what would make it cheaper.
+/// Prints the monthly cost and possible savings.
 pub(super) fn run(arguments: &CostArguments, format: Format) -> Result<(), Failure> {
     let prices = arguments.prices.as_deref().map_or_else(|| Ok(Prices::built_in()), read_prices)?;
     let (load, measured) = arguments.load.find(format)?.unzip();
@@ -145,7 +145,7 @@ impl CostArguments {
         measured: Option<&'a Measured>,
     ) -> CostDocument<'a> {
         let usual = load.map_or(Order::EXAMPLE, |load| Order::for_load(load, self.zones.unwrap_or(3)));
-        // Records that were counted say nothing of another load.
+        // The measured record rate only applies if the planned load is the measured one.
         let same = measured.zip(load).filter(|(measured, load)| {
             whole(load.write / measured.compression.unwrap_or(load.compression))
                 == measured.sent_bytes_per_second
@@ -197,7 +197,7 @@ fn operations(prices: &Operations) -> [Operation; 3] {
     })
 }
 
-/// The price of one unit, with more places where it is small.
+/// Formats a unit price, with more decimal places if it is small.
 fn unit_price(price: f64) -> String {
     if price < 0.1 { decimals(price, 4) } else { format!("{price:.2}") }
 }

@@ -1,4 +1,4 @@
-//! From two looks at the nodes of a cluster to its load, and to the day on which a disk is full. No IO.
+//! Derives a cluster's load, and the time until each disk is full, from two samples of each node. No IO.
 
 use std::collections::BTreeMap;
 
@@ -8,39 +8,39 @@ use serde::Serialize;
 use super::sizing::FILL_MAX;
 use super::units::{DAY, hundredths, whole};
 
-/// What comes later than this is not foretold.
+/// Nothing is forecast beyond this time.
 const HORIZON_SECONDS: f64 = 100.0 * 365.0 * DAY;
 
-/// How a topic is kept.
+/// A topic's replication and retention settings.
 #[derive(Clone, Debug)]
 pub(super) struct Topic {
     pub(super) name: String,
     pub(super) partitions: u32,
     pub(super) replication_factor: u16,
-    /// None where no record goes by its age.
+    /// `None` if there is no time-based retention.
     pub(super) retention_seconds: Option<f64>,
-    /// Of each partition.
+    /// The size limit per partition.
     pub(super) retention_bytes: Option<f64>,
     pub(super) segment_bytes: f64,
     pub(super) segment_seconds: f64,
     pub(super) is_compacted: bool,
 }
 
-/// What a node says at one moment.
+/// A sample of a node's statistics.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Look {
-    /// Since it started, copies included.
+    /// Bytes appended since the node started, including replicated ones.
     pub(super) appended_bytes: u64,
     pub(super) topic_bytes: BTreeMap<TopicId, u64>,
     pub(super) shards: u32,
-    /// Of all its shards.
+    /// The total log size of all shards.
     pub(super) log_bytes: u64,
     pub(super) log_bytes_max: u64,
-    /// Size and what is free; none of an older release.
+    /// The disk's size and free bytes. `None` for a node of an older release.
     pub(super) disk: Option<(u64, u64)>,
 }
 
-/// Two looks at a node.
+/// Two samples of a node.
 #[derive(Clone, Debug)]
 pub(super) struct Watched {
     pub(super) node: u32,
@@ -49,17 +49,17 @@ pub(super) struct Watched {
     pub(super) after: Look,
 }
 
-/// How the disk of a node fills. Fields may only be added: programs read them.
+/// The forecast for a node's disk. Programs parse it, so fields may only be added.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct DiskOutlook {
     pub(super) node: u32,
     pub(super) received_bytes_per_second: u128,
     pub(super) record_bytes: u64,
-    /// In the next 24 hours: what comes, less what retention removes.
+    /// The growth over the next 24 hours: incoming data minus what retention removes.
     pub(super) growth_bytes_per_day: u128,
     pub(super) disk_bytes: Option<u64>,
     pub(super) free_bytes: Option<u64>,
-    /// Null where that does not happen, or the size of the disk is not known.
+    /// Null if this never happens or the disk size is unknown.
     pub(super) at_80_percent_in_seconds: Option<u128>,
     pub(super) full_in_seconds: Option<u128>,
 }
@@ -67,14 +67,14 @@ pub(super) struct DiskOutlook {
 /// The load of a whole cluster.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Traffic {
-    /// Bytes a second that producers send.
+    /// Bytes per second sent by producers.
     pub(super) sent: f64,
-    /// Means over what is written; none where nothing is.
+    /// This and the retention are means weighted by write rate. `None` if nothing is written.
     pub(super) replication_factor: Option<f64>,
     pub(super) retention_seconds: Option<f64>,
-    /// Topics that are written to, and that retention does not limit.
+    /// Topics that receive writes and have no retention limit.
     pub(super) unlimited: Vec<String>,
-    /// Bytes a second that all nodes receive of each topic.
+    /// Bytes per second for each topic, summed over all nodes.
     pub(super) topics: BTreeMap<TopicId, f64>,
 }
 
@@ -83,7 +83,8 @@ impl Watched {
         self.after.appended_bytes.saturating_sub(self.before.appended_bytes) as f64 / self.seconds
     }
 
-    /// Bytes a second of each topic that is written to. A node counts only their sum, so they are read from how the topics have grown.
+    /// Estimates the bytes per second of each topic that receives writes. A node only counts the total, so the rates are derived from topic
+    /// growth.
     fn rates(&self, topics: &BTreeMap<TopicId, Topic>) -> BTreeMap<TopicId, f64> {
         let before = |id: &TopicId| self.before.topic_bytes.get(id).copied().unwrap_or(0);
         let known = || self.after.topic_bytes.iter().filter(|(id, _)| topics.contains_key(id));
@@ -95,8 +96,8 @@ impl Watched {
                 *rate *= received / grown;
             }
         }
-        // What no growth accounts for went to topics that have lost segments meanwhile, which a topic that has grown may have, too.
-        // It is shared by those that are likeliest to be such.
+        // Bytes not explained by growth went to topics that lost segments in the meantime, which may include topics that grew. Divide them
+        // among the likeliest candidates.
         let likelihood =
             |id: &TopicId, now: u64| (now != before(id), now < before(id) || topics[id].loses_records());
         let likeliest = known().map(|(id, &now)| likelihood(id, now)).max();
@@ -108,9 +109,9 @@ impl Watched {
         rates
     }
 
-    /// Its disk, if the rates stay as they are in a cluster of so many nodes.
+    /// Forecasts this node's disk usage at constant rates in a cluster of `nodes` nodes.
     pub(super) fn outlook(&self, topics: &BTreeMap<TopicId, Topic>, nodes: u32) -> DiskOutlook {
-        // Of each topic: its rate, and what it may still gain before retention removes as much as comes.
+        // For each topic: its rate, and how much it can still grow before retention removes as much as arrives.
         let room = |(id, rate): (TopicId, f64)| {
             let topic = &topics[&id];
             let copies = (topic.copies() / f64::from(nodes)).ceil();
@@ -124,7 +125,7 @@ impl Watched {
             growing.iter().map(|&(rate, room)| (rate * seconds).min(room)).sum()
         };
         let growth_bytes_per_day = whole(gain(&growing, DAY));
-        // What is received passes through the logs, which may grow to their limit.
+        // Received data passes through the logs, which may grow to their limit.
         growing.push((self.received(), self.after.log_bytes_max.saturating_sub(self.after.log_bytes) as f64));
         let until = |fill: f64| {
             let (size, free) = self.after.disk?;
@@ -144,7 +145,7 @@ impl Watched {
     }
 }
 
-/// In how many seconds something holds that goes on holding from then on.
+/// Returns the seconds until `holds` first becomes true. It must stay true from then on.
 fn first_moment(holds: impl Fn(f64) -> bool) -> Option<f64> {
     let (mut early, mut late) = (0.0, HORIZON_SECONDS);
     while late - early > 0.001 {
@@ -169,8 +170,8 @@ impl Topic {
 }
 
 impl Traffic {
-    /// Of a cluster of so many nodes, of which those that were not watched count as the mean of the others. Topics without a limit count
-    /// as if they kept their records for `unlimited_seconds`.
+    /// Computes the traffic of a cluster of `nodes` nodes. Nodes that were not sampled count as the mean of the others. Topics without a
+    /// retention limit are assumed to keep records for `unlimited_seconds`.
     pub(super) fn of(
         watched: &[Watched],
         topics: &BTreeMap<TopicId, Topic>,

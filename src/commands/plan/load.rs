@@ -1,4 +1,4 @@
-//! The load that a plan is for: what flags say, over what was measured, over the defaults.
+//! Determines the load to plan for. Flags override measurements, which override the defaults.
 
 use std::time::Duration;
 
@@ -20,13 +20,13 @@ const MEASURE_DEFAULT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
 pub(super) struct LoadArguments {
-    /// What all producers write, before compression, as in 100MB/s.
+    /// Total write rate of all producers before compression, as in 100MB/s.
     #[arg(long, value_name = "RATE", value_parser = parse_rate, allow_hyphen_values = true)]
     write: Option<f64>,
     /// How long records are kept, as in 12h [default: 7d].
     #[arg(long, value_name = "TIME", value_parser = parse_retention, allow_hyphen_values = true)]
     retention: Option<f64>,
-    /// Copies of each partition [default: 3, or as many as there are nodes].
+    /// Replicas of each partition [default: 3, or the number of nodes if lower].
     #[arg(long, value_name = "N", value_parser = within(1..=NODES_MAX))]
     replication_factor: Option<u32>,
     /// Nodes of the cluster [default: 3].
@@ -35,25 +35,25 @@ pub(super) struct LoadArguments {
     /// Consumer groups, each of which reads everything [default: 1].
     #[arg(long, value_name = "N", value_parser = within(0..=1_000_000_u32))]
     groups: Option<u32>,
-    /// What one partition is to take at most [default: 10MB/s].
+    /// Maximum throughput of one partition [default: 10MB/s].
     #[arg(long, value_name = "RATE", value_parser = parse_rate, allow_hyphen_values = true)]
     partition_throughput: Option<f64>,
     /// Consumers of the largest group [default: 1].
     #[arg(long, value_name = "N", value_parser = within(0..=1_000_000_u32))]
     consumers: Option<u32>,
-    /// By how many times producers compress their records [default: 1].
+    /// Compression ratio of the producers [default: 1].
     #[arg(long, value_name = "RATIO", value_parser = between(1.0, 1000.0))]
     compression: Option<f64>,
     /// Shards of each node [default: 8].
     #[arg(long, value_name = "N", value_parser = within(1..=4096_u32))]
     shards: Option<u32>,
-    /// Size of the log of each shard, as `serve` is told [default: 1GiB].
+    /// Size of each shard's log, as given to `serve` [default: 1GiB].
     #[arg(long, value_name = "SIZE", value_parser = parse_room)]
     log_size: Option<f64>,
-    /// Begin with what a running cluster does; other flags replace what was measured.
+    /// Measure the load of a running cluster; other flags override the measurements.
     #[arg(long)]
     from_cluster: bool,
-    /// How long to watch it [default: 10s].
+    /// How long to measure the cluster [default: 10s].
     #[arg(long, value_name = "SECONDS", value_parser = parse_measure)]
     measure: Option<Duration>,
     #[command(flatten)]
@@ -62,7 +62,7 @@ pub(super) struct LoadArguments {
 
 fn parse_retention(text: &str) -> Result<f64, String> {
     let length = parse_duration(text)?;
-    // Who leaves the unit out hardly means seconds.
+    // Require a unit: a bare number is unlikely to mean seconds.
     if length.is_zero() || !text.ends_with(|last: char| last.is_ascii_alphabetic()) {
         return Err("expected more than 0, with a unit, as in 12h or 7d".to_owned());
     }
@@ -79,10 +79,10 @@ fn parse_measure(text: &str) -> Result<Duration, String> {
 }
 
 impl LoadArguments {
-    /// The load and what was measured for it; none where no flag but `--nodes` tells of one.
+    /// Returns the load and any measurements behind it, or `None` if no load flag other than `--nodes` is given.
     ///
     /// # Errors
-    /// When the flags do not go together, or the cluster does not answer.
+    /// Returns an error if the flags are inconsistent or the cluster does not respond.
     pub(super) fn find(&self, format: Format) -> Result<Option<(Load, Option<Measured>)>, Failure> {
         if self.measure.is_some() && !self.from_cluster {
             return Err(Failure::usage("--measure has nothing to watch").hint("add --from-cluster"));
@@ -123,12 +123,12 @@ impl LoadArguments {
     fn load(&self, measured: Option<&Measured>) -> Result<Load, Failure> {
         let nodes = self.nodes.or(measured.map(|found| found.nodes)).unwrap_or(3);
         if let Some(copies) = self.replication_factor.filter(|&copies| copies > nodes) {
-            let words = format!("{copies} copies do not fit on {}", counted(nodes, "node"));
+            let words = format!("{copies} replicas do not fit on {}", counted(nodes, "node"));
             return Err(Failure::usage(words).hint("raise --nodes, or lower --replication-factor"));
         }
         let copies =
             self.replication_factor.map(f64::from).or(measured.and_then(|found| found.replication_factor));
-        // What was measured is compressed already: as the cluster shows, or else as the flag says.
+        // Measured bytes are already compressed, at the measured ratio or else the one from the flag.
         let compression = measured.and_then(|found| found.compression).or(self.compression).unwrap_or(1.0);
         let written = measured.map_or(0.0, |found| found.sent_bytes_per_second as f64 * compression);
         let retention = self.retention.or(measured.and_then(|found| found.retention_seconds));
@@ -148,13 +148,13 @@ impl LoadArguments {
     }
 }
 
-/// Nobody has said what is written.
+/// Returns the error for a missing write rate.
 pub(super) fn no_load() -> Failure {
     Failure::usage("the plan needs a load")
         .hint("give one as in --write 100MB/s, or measure it with --from-cluster")
 }
 
-/// What a plan is for, in a line; above it what was measured.
+/// Formats a one-line summary of the load, preceded by the measurements.
 pub(super) fn heading(load: &Load, measured: Option<&Measured>) -> String {
     let compressed =
         if load.compression > 1.0 { format!(" ({} compressed)", rate(load.sent())) } else { String::new() };

@@ -1,4 +1,4 @@
-//! `--from-cluster`: asks every node twice, and reads a few records to learn how well they are compressed.
+//! `--from-cluster`: samples every node twice, and reads a few records to estimate the compression ratio.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -19,7 +19,7 @@ use crate::failure::{Failure, note};
 use crate::output::Progress;
 use crate::session::{ANSWERS_WITHIN, TIMEOUT_DEFAULT, connect_to, if_known, with_connected};
 
-/// The busiest so many topics have their newest records read, and so many of them.
+/// How many of the busiest topics are sampled, and how many of the newest records are read from each.
 const SAMPLED_TOPICS_MAX: usize = 8;
 const SAMPLED_RECORDS_MAX: u64 = 100;
 
@@ -27,41 +27,41 @@ type Ends = BTreeMap<PartitionId, PartitionEnds>;
 /// Why nodes could not be measured.
 type Reasons = BTreeMap<NodeId, String>;
 
-/// What a cluster does now; null for what could not be learnt. Fields may only be added: programs read them.
+/// The measured load of a cluster, with null for unknown values. Programs parse it, so fields may only be added.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Measured {
     pub(super) seconds: f64,
     pub(super) nodes: u32,
-    /// From producers, as they compress it.
+    /// The rate from producers, after compression.
     pub(super) sent_bytes_per_second: u128,
     pub(super) records_per_second: Option<f64>,
     pub(super) compression: Option<f64>,
     pub(super) replication_factor: Option<f64>,
     pub(super) retention_seconds: Option<f64>,
-    /// Topics that are written to, and that retention does not limit.
+    /// Topics that receive writes and have no retention limit.
     pub(super) unlimited_topics: Vec<String>,
     pub(super) partitions: u64,
-    /// Those that have members.
+    /// The number of groups that have members.
     pub(super) groups: Option<u32>,
-    /// Of the largest group.
+    /// The number of consumers in the largest group.
     pub(super) consumers: Option<u32>,
-    /// Of the node whose logs may take most.
+    /// This and `log_bytes` come from the node with the largest total log limit.
     pub(super) shards: u32,
     pub(super) log_bytes: u64,
     pub(super) disks: Vec<DiskOutlook>,
 }
 
-/// Watches a cluster for that long. Topics without a limit count as if they kept their records for `unlimited_seconds`.
+/// Measures a cluster for `length`. Topics without a retention limit are assumed to keep records for `unlimited_seconds`.
 ///
 /// # Errors
-/// When the broker that was named does not tell.
+/// Returns an error if the given broker does not respond.
 pub(super) fn measure(
     broker: &BrokerArguments,
     length: Duration,
     unlimited_seconds: f64,
     format: Format,
 ) -> Result<Measured, Failure> {
-    // Once for all nodes: a password may come from stdin.
+    // Resolved once for all nodes, because the password may come from stdin.
     let security = broker.security()?;
     let connecting = connect_to(&broker.broker, security.clone(), broker.timeout.unwrap_or(TIMEOUT_DEFAULT));
     with_connected(connecting, async |client| {
@@ -123,12 +123,12 @@ pub(super) fn measure(
     })
 }
 
-/// What a plan can do without, and does not wait long for.
+/// Runs an optional request with a short timeout. Returns `None` on any failure.
 async fn briefly<T>(asking: impl Future<Output = Result<T, ClientError>>) -> Option<T> {
     tokio::time::timeout(ANSWERS_WITHIN, asking).await.ok()?.ok()
 }
 
-/// A client for each other node that can be reached from here.
+/// Connects to each other node that is reachable from this host.
 async fn connect_others(
     client: &Client,
     security: &Security,
@@ -169,7 +169,7 @@ async fn describe_topics(client: &Client) -> Result<BTreeMap<TopicId, Topic>, Fa
     Ok(topics)
 }
 
-/// The nodes that answered twice without a restart between, by number.
+/// Samples the nodes twice. Returns those that responded both times without restarting, ordered by id.
 async fn watch(
     asked: &Client,
     others: &[(NodeId, Client)],
@@ -223,7 +223,7 @@ async fn look(client: &Client) -> Result<(NodeId, (Instant, Look)), ClientError>
     Ok((stats.node, (instant(), look)))
 }
 
-/// Where the partitions of users' topics end, and when that was so.
+/// Returns the end offsets of all partitions of user topics, and the time of the query.
 async fn ends(client: &Client) -> Option<(Instant, Ends)> {
     let mut topics = briefly(client.known_topics()).await?;
     topics.retain(|topic| !is_internal(&topic.name));
@@ -239,7 +239,7 @@ fn records_per_second((since, first): &(Instant, Ends), (at, last): &(Instant, E
     hundredths(records as f64 / at.duration_since(*since).as_secs_f64())
 }
 
-/// Bytes of records for each byte that is stored, as the mean of the busiest topics that may be read.
+/// Estimates the compression ratio as the mean over the busiest readable topics.
 async fn compression(
     client: &Client,
     topics: &BTreeMap<TopicId, Topic>,
@@ -247,7 +247,7 @@ async fn compression(
     (watched, nodes): (&[Watched], u32),
     ends: &Ends,
 ) -> Option<f64> {
-    // The offsets of a compacted topic do not say how many records it has.
+    // The offsets of a compacted topic do not give its number of records.
     let mut busiest: Vec<_> = traffic.topics.iter().filter(|(id, _)| !topics[id].is_compacted).collect();
     busiest.sort_by(|one, other| other.1.total_cmp(one.1));
     let (mut plain, mut stored) = (0.0, 0.0);
@@ -272,7 +272,7 @@ async fn compression(
         plain += rate / copies * plain_each / stored_each;
         stored += rate / copies;
     }
-    // Below 1 it tells of the headers of batches, which no producer counts.
+    // A ratio below 1 only reflects batch headers, which producers do not count.
     (stored > 0.0).then(|| hundredths(plain / stored).max(1.0))
 }
 

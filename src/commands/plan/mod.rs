@@ -1,7 +1,7 @@
-//! `plan`: what a load needs, and what that costs.
+//! `plan`: estimates the capacity that a load needs and its cost.
 //!
-//! `sizing`, `bill`, `savings`, `forecast`, `prices` and `units` reckon without IO; `measure` asks a cluster;
-//! the rest reads flags and prints.
+//! `sizing`, `bill`, `savings`, `forecast`, `prices` and `units` compute without IO. `measure` queries a cluster. The other modules parse
+//! flags and print.
 
 mod bill;
 mod capacity;
@@ -25,9 +25,9 @@ use crate::common::Format;
 
 #[derive(Debug, Subcommand)]
 pub enum PlanVerb {
-    /// Disk, network and partitions for a load; of a running cluster also when its disks are full.
+    /// Estimate disk, network and partitions for a load; for a running cluster, also when its disks will be full.
     Capacity(Box<CapacityArguments>),
-    /// What a cluster costs a month, and what would make it cheaper.
+    /// Estimate a cluster's monthly cost and possible savings.
     Cost(Box<CostArguments>),
     /// Print the built-in prices, as a file to edit.
     #[command(after_help = "\
@@ -37,7 +37,7 @@ Examples:
     Prices,
 }
 
-/// Runs one of them.
+/// Runs a `plan` subcommand.
 pub fn run(verb: &PlanVerb, format: Format) -> Result<(), Failure> {
     match (verb, format) {
         (PlanVerb::Capacity(arguments), _) => capacity::run(arguments, format),

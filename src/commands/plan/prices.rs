@@ -1,22 +1,22 @@
-//! The price file: what it may say, and what holds where it says nothing. No IO.
+//! Parses the price file and fills in the built-in defaults. No IO.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
-/// The file that users begin with. Its keys are all that there are.
+/// The built-in prices, also printed as a template. They define all valid keys.
 pub(super) const BUILT_IN: &str = include_str!("prices.toml");
-/// No unit costs more in any currency.
+/// The maximum unit price, high enough for any currency.
 const NUMBER_MAX: f64 = 1e7;
 const NAME_CHARACTERS_MAX: usize = 24;
 
-/// All prices; the file tells what each means. Fields may only be added: programs read them.
+/// All prices, as documented in the price file. Programs parse it, so fields may only be added.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
 pub(super) struct Prices {
     pub(super) currency: String,
     pub(super) machines: Machines,
-    /// One at least.
+    /// The kinds of disk. There is at least one.
     pub(super) disk: BTreeMap<String, Disk>,
     pub(super) network: Network,
     pub(super) bill: BillShares,
@@ -74,15 +74,15 @@ pub(super) struct Operations {
 }
 
 impl Prices {
-    /// Those that hold without a file.
+    /// Returns the prices used without a file.
     pub(super) fn built_in() -> Self {
         Self::parse(b"").expect("the built-in prices are sound")
     }
 
-    /// What a file says, over the built-in prices.
+    /// Parses a price file, whose values override the built-in prices.
     ///
     /// # Errors
-    /// What is wrong with it, and behind a semicolon what to do.
+    /// Returns a description of the problem, followed by a semicolon and a remedy.
     pub(super) fn parse(bytes: &[u8]) -> Result<Self, String> {
         let text = str::from_utf8(bytes).map_err(|_| "it is not UTF-8 text; save it as UTF-8".to_owned())?;
         let mut all = table_of(BUILT_IN)?;
@@ -125,7 +125,7 @@ fn currency(value: Value) -> Result<Value, String> {
     Err("currency is no short name; write it as in currency = \"EUR\"".to_owned())
 }
 
-/// The kinds of disk that a file names, each over the built-in one of its name.
+/// Parses the kinds of disk in a file. Each overrides the built-in kind of the same name.
 fn disks(built_in: &Table, value: Value) -> Result<Table, String> {
     let kinds = match value {
         Value::Table(kinds) if !kinds.is_empty() && kinds.iter().all(|(_, kind)| kind.is_table()) => kinds,
@@ -150,7 +150,7 @@ fn disks(built_in: &Table, value: Value) -> Result<Table, String> {
     Ok(all)
 }
 
-/// The numbers of `value` over those of `all`, under names that `keys` has.
+/// Merges the numbers of `value` into `all`, accepting only the names in `keys`.
 fn section(name: &str, keys: &Table, mut all: Table, value: Value) -> Result<Table, String> {
     let Value::Table(entries) = value else {
         return Err(format!("{name} is a section; write [{name}], and its prices below that"));

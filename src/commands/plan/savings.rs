@@ -1,4 +1,4 @@
-//! What five measures in three phases take off a bill. No IO.
+//! Computes the savings from five cost measures, applied in three phases. No IO.
 
 use serde::Serialize;
 
@@ -6,7 +6,8 @@ use super::bill::Month;
 use super::prices::{BillShares, Savings};
 use super::units::hundredths;
 
-/// A month by what measures work on. Fields may only be added, here and below: programs read them.
+/// A monthly bill, split into the categories that measures affect. Programs parse it, so fields may only be added, here and in the types
+/// below.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(super) struct Bill {
     pub(super) total: f64,
@@ -15,14 +16,14 @@ pub(super) struct Bill {
     pub(super) network: f64,
 }
 
-/// What is saved in a month, reckoned in three ways.
+/// The monthly savings, computed in three ways.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub(super) struct Saved {
-    /// As if no other measure were taken. Sums of these count the same bytes several times.
+    /// The savings if no other measure were taken. Sums of these count the same bytes several times.
     pub(super) alone: f64,
-    /// Of what the measures before have left.
+    /// The savings on what the previous measures have left.
     pub(super) stacked: f64,
-    /// The same without what is not in this version.
+    /// The stacked savings, counting only measures available in this version.
     pub(super) this_version: f64,
 }
 
@@ -34,7 +35,7 @@ pub(super) struct Measure {
     pub(super) saved: Saved,
 }
 
-/// All measures on one bill.
+/// The effect of all measures on one bill.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct Outlook {
     pub(super) bill: Bill,
@@ -46,10 +47,10 @@ pub(super) struct Outlook {
 }
 
 impl Bill {
-    /// The bill of the example.
+    /// The total of the example bill.
     pub(super) const EXAMPLE_TOTAL: f64 = 500_000.0;
 
-    /// One of which only the sum is known.
+    /// Splits a bill of which only the total is known.
     pub(super) fn divided(total: f64, shares: &BillShares) -> Self {
         let part = |percent: f64| hundredths(total * percent / 100.0);
         Self {
@@ -60,7 +61,7 @@ impl Bill {
         }
     }
 
-    /// That of a cluster. Its IOPS cost the same however little is stored.
+    /// Returns the bill for a cluster's month. IOPS are not counted as storage, because storing less does not reduce them.
     pub(super) fn of(month: &Month) -> Self {
         Self {
             total: month.total,
@@ -82,7 +83,7 @@ impl Saved {
 }
 
 impl Outlook {
-    /// Of a bill for records that are compressed by that ratio already.
+    /// Computes the savings on a bill for records that are already compressed at the ratio `compression`.
     pub(super) fn new(bill: Bill, rates: &Savings, compression: f64) -> Self {
         const STORAGE: usize = 0;
         const COMPUTE: usize = 1;

@@ -1,96 +1,96 @@
-//! What a load asks of each node. No IO.
+//! Computes the resources that a load needs on each node. No IO.
 
 use super::units::{DAY, GIB};
 
-/// How full a disk may get: the rule of `generate` alerts above it.
+/// The maximum disk utilization. The alerting rule from `generate` fires above it.
 pub(super) const FILL_MAX: f64 = 0.8;
-/// Nodes that can be planned for.
+/// The maximum number of nodes in a plan.
 pub(super) const NODES_MAX: u32 = 10_000;
-/// A segment is sealed at this size or at this age, unless its topic says otherwise.
+/// The default size and age at which a segment is sealed.
 const SEGMENT_BYTES: f64 = GIB;
 const SEGMENT_SECONDS: f64 = 7.0 * DAY;
 
-/// What is written and read, and by how many nodes. Rates are bytes a second.
+/// A workload and the cluster that serves it. Rates are in bytes per second.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Load {
-    /// Of all producers, before compression.
+    /// The total write rate of all producers, before compression.
     pub(super) write: f64,
-    /// Bytes of records for each byte that is sent and stored.
+    /// The compression ratio: record bytes per byte sent and stored.
     pub(super) compression: f64,
     pub(super) retention_seconds: f64,
-    /// Has a fraction where it is the mean of several topics.
+    /// May be fractional if it is the mean over several topics.
     pub(super) replication_factor: f64,
     pub(super) nodes: u32,
-    /// Each reads everything.
+    /// The number of consumer groups, each of which reads everything.
     pub(super) groups: u32,
     pub(super) partition_throughput: f64,
-    /// Of the largest group.
+    /// The number of consumers in the largest group.
     pub(super) consumers: u32,
-    /// Those that exist already, of all topics.
+    /// The number of existing partitions, over all topics.
     pub(super) partitions_present: u64,
-    /// Of each node.
+    /// The number of shards per node.
     pub(super) shards: u32,
-    /// Of each shard.
+    /// The log size per shard.
     pub(super) log_bytes: f64,
 }
 
-/// What falls to each node where all have the same.
+/// The load on each node, assuming an even distribution.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Share {
     pub(super) record_bytes: f64,
-    /// From producers.
+    /// The rate from producers.
     pub(super) inbound: f64,
-    /// From producers, and from the leaders that it follows.
+    /// The rate from producers and from the leaders that the node follows.
     pub(super) received: f64,
-    /// To followers and consumers.
+    /// The rate to followers and consumers.
     pub(super) outbound: f64,
     pub(super) log_bytes: f64,
-    /// Records past their retention, which go only with their whole segment, and a segment that is being compacted.
+    /// Space for expired records, which are only deleted with their whole segment, and for a segment being compacted.
     pub(super) segment_bytes: f64,
 }
 
 impl Share {
-    /// All that is on its disk.
+    /// Returns the total disk usage.
     pub(super) fn used_bytes(&self) -> f64 {
         self.record_bytes + self.log_bytes + self.segment_bytes
     }
 
-    /// The disk that this does not fill beyond [`FILL_MAX`].
+    /// Returns the disk size that keeps utilization within [`FILL_MAX`].
     pub(super) fn disk_bytes(&self) -> f64 {
         self.used_bytes() / FILL_MAX
     }
 }
 
 impl Load {
-    /// Bytes a second that producers send.
+    /// Returns the bytes per second that producers send.
     pub(super) fn sent(&self) -> f64 {
         self.write / self.compression
     }
 
-    /// Partitions that take the load and give every consumer one.
+    /// Returns the number of partitions needed to handle the load and give every consumer one.
     pub(super) fn partitions(&self) -> u64 {
-        // A quotient that is whole but for the last bits of a division needs no further partition.
+        // A floating-point rounding error must not add a partition.
         let for_load = (self.sent() / self.partition_throughput - 1e-9).ceil() as u64;
         for_load.max(self.consumers.into()).max(1)
     }
 
-    /// While all nodes are there.
+    /// Returns the load per node while all nodes are up.
     pub(super) fn share(&self) -> Share {
         self.share_among(self.nodes)
     }
 
-    /// When one is gone and the others have taken over its copies; none where the records go with it.
+    /// Returns the load per node after one node is lost and the others have taken over its replicas. `None` if its records would be lost.
     pub(super) fn share_after_loss(&self) -> Option<Share> {
         (self.nodes > 1 && self.replication_factor > 1.0).then(|| self.share_among(self.nodes - 1))
     }
 
-    /// The disk that each node needs, also when one is lost.
+    /// Returns the disk size that each node needs, allowing for the loss of one node.
     pub(super) fn disk_bytes(&self) -> f64 {
         let after_loss = self.share_after_loss().map_or(0.0, |share| share.disk_bytes());
         self.share().disk_bytes().max(after_loss)
     }
 
-    /// The fewest nodes for which disks of that size are enough.
+    /// Returns the smallest number of nodes for which disks of `disk_bytes` are enough.
     pub(super) fn nodes_for(&self, disk_bytes: f64) -> Option<u32> {
         let fewest = self.replication_factor.ceil() as u32;
         (fewest..=NODES_MAX).find(|&nodes| Self { nodes, ..*self }.disk_bytes() <= disk_bytes)
@@ -98,7 +98,7 @@ impl Load {
 
     fn share_among(&self, nodes: u32) -> Share {
         let nodes = f64::from(nodes);
-        // No node has two copies of one partition.
+        // No node holds two replicas of the same partition.
         let copies = self.replication_factor.min(nodes);
         let inbound = self.sent() / nodes;
         let received = self.sent() * copies / nodes;
@@ -119,7 +119,7 @@ pub(super) mod tests {
     use super::*;
     use crate::plan::units::whole;
 
-    /// The example of the manual.
+    /// The example from the manual.
     pub(in crate::plan) const EXAMPLE: Load = Load {
         write: 1e8,
         compression: 1.0,

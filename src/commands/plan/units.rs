@@ -1,10 +1,10 @@
-//! Amounts as plans read and write them: decimal units, in which disks and traffic are sold. No IO.
+//! Parses and formats amounts for plans, in the decimal units in which disks and traffic are sold. No IO.
 
-/// Seconds of a day.
+/// Seconds per day.
 pub(super) const DAY: f64 = 86_400.0;
-/// Bytes of a gigabyte.
+/// Bytes per gigabyte.
 pub(super) const GB: f64 = 1e9;
-/// Bytes of a gibibyte.
+/// Bytes per gibibyte.
 pub(super) const GIB: f64 = 1_073_741_824.0;
 
 const DECIMAL: [(&str, f64); 5] = [("PB", 1e15), ("TB", 1e12), ("GB", GB), ("MB", 1e6), ("kB", 1e3)];
@@ -18,10 +18,10 @@ const OTHERS: [(&str, f64); 7] = [
     ("", 1.0),
 ];
 
-/// Reads an amount of bytes, such as `20TB` or `1.5GiB`.
+/// Parses a size, such as `20TB` or `1.5GiB`.
 ///
 /// # Errors
-/// What it should look like.
+/// Returns a description of the expected format.
 pub(super) fn parse_bytes(text: &str) -> Result<f64, String> {
     bytes_of(text).filter(|&bytes| bytes <= 1e18).ok_or_else(|| {
         "expected up to 1000PB, as a number with kB, MB, GB, TB, PB or KiB, MiB, GiB, TiB, as in 20TB"
@@ -29,27 +29,27 @@ pub(super) fn parse_bytes(text: &str) -> Result<f64, String> {
     })
 }
 
-/// Reads an amount of bytes that cannot be none.
+/// Parses a size of at least 1 MB.
 ///
 /// # Errors
-/// What it should look like.
+/// Returns a description of the expected format.
 pub(super) fn parse_room(text: &str) -> Result<f64, String> {
     let bytes = parse_bytes(text)?;
     if bytes < 1e6 { Err("expected 1MB or more, with a unit, as in 20TB".to_owned()) } else { Ok(bytes) }
 }
 
-/// Reads bytes a second, such as `100MB/s`.
+/// Parses a rate in bytes per second, such as `100MB/s`.
 ///
 /// # Errors
-/// What it should look like.
+/// Returns a description of the expected format.
 pub(super) fn parse_rate(text: &str) -> Result<f64, String> {
     let amount = text.strip_suffix("/s").unwrap_or(text);
-    // Who leaves the unit out hardly means single bytes.
+    // Require a unit: a bare number is unlikely to mean bytes.
     let rate = bytes_of(amount).filter(|rate| amount.ends_with('B') && (1.0..=1e12).contains(rate));
     rate.ok_or_else(|| "expected bytes a second from 1B/s to 1TB/s, with a unit, as in 100MB/s".to_owned())
 }
 
-/// Reads numbers from `least` to `most`, which may have a fraction.
+/// Returns a parser for decimal numbers from `least` to `most`.
 pub(super) fn between(least: f64, most: f64) -> impl Fn(&str) -> Result<f64, String> + Clone {
     move |text: &str| {
         let number = number_of(text).filter(|number| (least..=most).contains(number));
@@ -67,7 +67,7 @@ fn number_of(text: &str) -> Option<f64> {
     text.parse().ok().filter(|_| text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.'))
 }
 
-/// Bytes in the largest decimal unit of which there is one, to a thousandth.
+/// Formats bytes in the largest decimal unit that fits, with up to three decimal places.
 pub(super) fn bytes(amount: f64) -> String {
     match DECIMAL.into_iter().find(|&(_, unit)| amount >= unit) {
         Some((name, unit)) => format!("{} {name}", decimals(amount / unit, 3)),
@@ -75,34 +75,34 @@ pub(super) fn bytes(amount: f64) -> String {
     }
 }
 
-/// The same of bytes a second.
+/// Formats a rate in bytes per second.
 pub(super) fn rate(amount: f64) -> String {
     format!("{}/s", bytes(amount))
 }
 
-/// A number with so many places at most, of which there is one at least.
+/// Formats a number with at most `places` decimal places. `places` must be at least 1.
 pub(super) fn decimals(number: f64, places: usize) -> String {
     format!("{number:.places$}").trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
-/// Seconds in the unit that people would choose.
+/// Formats seconds in a convenient unit.
 pub(super) fn span(seconds: f64) -> String {
     let units = [("d", DAY), ("h", 3600.0), ("min", 60.0)];
     let (name, unit) = units.into_iter().find(|&(_, unit)| seconds >= unit).unwrap_or(("s", 1.0));
     format!("{} {name}", decimals(seconds / unit, 1))
 }
 
-/// A whole number with commas between its thousands.
+/// Formats a rounded number with thousands separators.
 pub(super) fn grouped(number: f64) -> String {
     ringmain_wire::plural::grouped(whole(number))
 }
 
-/// The nearest whole number; a century of the highest rate is more than 64 bits hold.
+/// Rounds to the nearest integer. A century at the highest rate exceeds 64 bits.
 pub(super) fn whole(number: f64) -> u128 {
     number.round() as u128
 }
 
-/// To a hundredth, and never a zero with a sign, which is what an empty sum gives.
+/// Rounds to two decimal places. Never returns negative zero, which an empty sum produces.
 pub(super) fn hundredths(number: f64) -> f64 {
     (number * 100.0).round() / 100.0 + 0.0
 }

@@ -17,7 +17,7 @@ use crate::size::parse_size;
 #[command(group = ArgGroup::new("whom").required(true).multiple(true).args(["user", "client_id", "ip"]))]
 #[command(group = ArgGroup::new("what").required(true).multiple(true).args(["produce", "consume", "partitions", "connections", "request_percentage"]))]
 #[command(after_help = "\
-Each quota is for a second and for one node. Those that are not named stay as they are.
+Each quota is per second and per node. Quotas that are not given stay unchanged.
 
 Examples:
   ringmain quota set --user billing --produce 10MiB --consume 20MiB
@@ -39,7 +39,7 @@ pub struct SetArguments {
     /// Connections that an address may open (connection_creation_rate).
     #[arg(long, value_name = "NUMBER", conflicts_with_all = ["user", "client_id"])]
     connections: Option<u32>,
-    /// Kafka's quota on thread time (request_percentage). It is stored and shown, and limits nobody.
+    /// Kafka's quota on thread time (request_percentage). It is stored and shown, but not enforced.
     #[arg(long, value_name = "NUMBER", conflicts_with = "ip")]
     request_percentage: Option<f64>,
     #[command(flatten)]
@@ -55,16 +55,16 @@ Examples:
 pub struct RemoveArguments {
     #[command(flatten)]
     whom: Whom,
-    /// Only that for producing; without any of these, all go.
+    /// Remove only the produce quota; without any of these flags, all quotas are removed.
     #[arg(long, conflicts_with = "ip")]
     produce: bool,
-    /// Only that for consuming.
+    /// Remove only the consume quota.
     #[arg(long, conflicts_with = "ip")]
     consume: bool,
-    /// Only that for creating and deleting partitions.
+    /// Remove only the quota on creating and deleting partitions.
     #[arg(long, conflicts_with = "ip")]
     partitions: bool,
-    /// Only request_percentage.
+    /// Remove only request_percentage.
     #[arg(long, conflicts_with = "ip")]
     request_percentage: bool,
     #[command(flatten)]
@@ -76,21 +76,21 @@ fn parse_bytes(text: &str) -> Result<f64, String> {
     parse_size(text.strip_suffix("/s").unwrap_or(text)).map(|bytes| bytes as f64)
 }
 
-/// Sets quotas, and says which.
+/// Sets quotas and prints them.
 pub(super) fn set(arguments: &SetArguments, format: Format) -> Result<(), Failure> {
     let SetArguments { whom, produce, consume, partitions, connections, request_percentage, broker } =
         arguments;
     let values = Key::ALL.into_iter().zip([*produce, *consume, *partitions, connections.map(f64::from)]);
     let values = values.filter(|(_, value)| value.is_some()).map(|(key, value)| (key.word(), value));
     let values = values.chain(request_percentage.map(|value| (REQUEST_PERCENTAGE, Some(value))));
-    // Said here, before somebody has to log in for it.
+    // Validate here, before the user has to log in.
     let alter = Entity::parse(whom.parts()).and_then(|entity| AlterQuota::new(entity, values));
     let request = alter.map_err(Failure::usage)?.request();
     with_client(&broker.broker(), async |client| Ok(client.alter_quota(request.clone()).await?))?;
     print(&[request], format)
 }
 
-/// Takes quotas away, and says which.
+/// Removes quotas and prints which were removed.
 pub(super) fn remove(arguments: &RemoveArguments, format: Format) -> Result<(), Failure> {
     let RemoveArguments { whom, produce, consume, partitions, request_percentage, broker } = arguments;
     let named = Key::ALL.into_iter().zip([*produce, *consume, *partitions]).filter(|(_, is_named)| *is_named);

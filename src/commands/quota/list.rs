@@ -1,4 +1,4 @@
-//! `quota list`.
+//! `quota list`: lists client quotas.
 
 use clap::Args;
 use ringmain_access::quotas::Entity;
@@ -24,7 +24,7 @@ pub struct ListArguments {
     broker: BrokerForOthers,
 }
 
-/// Prints all quotas, or those that name somebody.
+/// Prints all quotas, or those that match the given entity.
 pub(super) fn run(arguments: &ListArguments, format: Format) -> Result<(), Failure> {
     let wanted = match arguments.whom.parts().next() {
         Some(_) => Entity::parse(arguments.whom.parts()).map_err(Failure::usage)?.subjects(),
@@ -67,7 +67,7 @@ fn table(quotas: &[QuotaDocument]) -> Table {
     table
 }
 
-/// As `quota set` takes it, and exact.
+/// Formats a size exactly, in the syntax that `quota set` accepts.
 fn size(bytes: u64) -> String {
     let unit =
         [("GiB", 30), ("MiB", 20), ("KiB", 10)].into_iter().find(|&(_, bits)| bytes.trailing_zeros() >= bits);

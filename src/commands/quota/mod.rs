@@ -1,4 +1,4 @@
-//! `ringmain quota …`.
+//! `ringmain quota …`: commands that manage client quotas.
 
 mod change;
 mod list;
@@ -14,15 +14,15 @@ use crate::common::Format;
 
 #[derive(Debug, Subcommand)]
 pub enum QuotaVerb {
-    /// Limit what a user, a client or an address may take of each node.
+    /// Set per-node quotas for a user, a client or an address.
     Set(SetArguments),
-    /// Take quotas away.
+    /// Remove quotas.
     Remove(RemoveArguments),
     /// List quotas.
     List(ListArguments),
 }
 
-/// Runs one of them.
+/// Runs a `quota` subcommand.
 pub fn run(verb: &QuotaVerb, format: Format) -> Result<(), Failure> {
     match verb {
         QuotaVerb::Set(arguments) => change::set(arguments, format),
@@ -31,22 +31,22 @@ pub fn run(verb: &QuotaVerb, format: Format) -> Result<(), Failure> {
     }
 }
 
-/// Whom quotas concern.
+/// The entity that quotas apply to.
 #[derive(Debug, Args)]
 struct Whom {
-    /// Of this user; '*' is each one without quotas of its own, ANONYMOUS whoever has not logged in.
+    /// The user; '*' means each user without its own quotas, ANONYMOUS means unauthenticated clients.
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
-    /// Of clients that call themselves so, with --user only of that user; '*' is each id without quotas of its own.
+    /// The client id, restricted to one user if --user is given; '*' means each id without its own quotas.
     #[arg(long, value_name = "ID")]
     client_id: Option<String>,
-    /// Of this IP address; '*' is each one without a quota of its own.
+    /// The IP address; '*' means each address without its own quota.
     #[arg(long, value_name = "ADDRESS", conflicts_with_all = ["user", "client_id"])]
     ip: Option<String>,
 }
 
 impl Whom {
-    /// Kinds and names; the default has no name.
+    /// Returns the entity's parts as type and name. The default entity has no name.
     fn parts(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
         let named = Subject::ALL.into_iter().zip([&self.user, &self.client_id, &self.ip]);
         named.filter_map(|(subject, name)| {

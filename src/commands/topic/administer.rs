@@ -1,4 +1,4 @@
-//! `topic create`, `alter`, `add-partitions` and `delete`: each one request, answered when every shard knows of it.
+//! `topic create`, `alter`, `add-partitions` and `delete`. Each sends one request, which completes when every shard knows of the change.
 
 use clap::Args;
 use ringmain_admin::documents::{DeletedDocument, TopicDocument, durability};
@@ -21,9 +21,9 @@ Examples:
   ringmain topic create orders --partitions 4
   ringmain topic create images --config max.message.bytes=4000000")]
 pub struct CreateArguments {
-    /// Its name: 1 to 249 of a-z A-Z 0-9 . _ -
+    /// Name of the topic: 1 to 249 of a-z A-Z 0-9 . _ -
     name: String,
-    /// Partitions.
+    /// Number of partitions.
     #[arg(long, value_name = "N", default_value = "1", value_parser = within(1..=PARTITIONS_MAX))]
     partitions: u32,
     /// Replicas of each partition [default: 3, or as many as there are nodes].
@@ -42,12 +42,12 @@ Examples:
   ringmain topic alter images --set max.message.bytes=8000000
   ringmain topic alter images --unset max.message.bytes")]
 pub struct AlterArguments {
-    /// Its name.
+    /// Name of the topic.
     name: String,
     /// A setting to change; may be repeated.
     #[arg(long, value_name = "KEY=VALUE", alias = "config", value_parser = Setting::parse, required_unless_present = "unset")]
     set: Vec<Setting>,
-    /// A setting to put back to its default; may be repeated.
+    /// A setting to reset to its default; may be repeated.
     #[arg(long, value_name = "KEY")]
     unset: Vec<String>,
     #[command(flatten)]
@@ -57,7 +57,7 @@ pub struct AlterArguments {
 #[derive(Debug, Args)]
 #[command(after_help = "Example: ringmain topic add-partitions orders --partitions 8")]
 pub struct AddPartitionsArguments {
-    /// Its name.
+    /// Name of the topic.
     name: String,
     /// The new number of partitions.
     #[arg(long, value_name = "N", value_parser = within(1..=PARTITIONS_MAX))]
@@ -69,7 +69,7 @@ pub struct AddPartitionsArguments {
 #[derive(Debug, Args)]
 #[command(after_help = "Example: ringmain topic delete orders")]
 pub struct DeleteArguments {
-    /// Its name.
+    /// Name of the topic.
     name: String,
     #[command(flatten)]
     broker: BrokerArguments,
@@ -79,7 +79,7 @@ pub struct DeleteArguments {
 pub(super) fn create(arguments: CreateArguments, format: Format) -> Result<(), Failure> {
     let CreateArguments { name, partitions, replication_factor, config, broker } = arguments;
     let configs = config.into_iter().map(Setting::into_entry).collect();
-    // None for the default of the cluster.
+    // Zero selects the cluster's default.
     let replication_factor = replication_factor.unwrap_or(0);
     let request = CreateTopicRequest { name, partitions, replication_factor, configs, validate_only: false };
     let created =
@@ -129,7 +129,7 @@ pub(super) fn delete(arguments: &DeleteArguments, format: Format) -> Result<(), 
     }
 }
 
-/// Asks for a change of the topic `name`.
+/// Sends a request that changes the topic `name`.
 fn change<T>(
     broker: &BrokerArguments,
     name: &str,

@@ -1,4 +1,4 @@
-//! `topic describe`.
+//! `topic describe`: shows a topic's settings, partitions and offsets.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,9 +17,9 @@ use crate::failure::{EXIT_FAILED, Failure};
 use crate::output::{Table, write_document, write_text};
 use crate::session::{if_known, with_client};
 
-/// Partitions asked for their offsets at once.
+/// The number of partitions whose offsets are requested concurrently.
 const QUESTIONS_MAX: usize = 64;
-/// Why the offsets of a partition are not known that nobody leads.
+/// The reason shown for the missing offsets of a leaderless partition.
 const NO_LEADER: &str = "it has no leader; see `cluster health`";
 
 #[derive(Debug, Args)]
@@ -28,7 +28,7 @@ Examples:
   ringmain topic describe orders
   ringmain topic describe orders --format json")]
 pub struct DescribeArguments {
-    /// Its name.
+    /// Name of the topic.
     name: String,
     #[command(flatten)]
     broker: BrokerArguments,
@@ -57,7 +57,7 @@ pub(super) fn run(arguments: &DescribeArguments, format: Format) -> Result<(), F
     check_ends(&topic, &ends)
 }
 
-/// Where partitions begin and end. That of one without a leader is not waited for: nobody can say it.
+/// Returns the start and end offsets of the partitions. Does not wait for leaderless partitions, which cannot respond.
 async fn find_ends(client: &Client, topic: &TopicDescription, patience: Duration) -> Ends {
     let none = BTreeSet::new();
     let leaderless = tokio::select! {
@@ -71,11 +71,11 @@ async fn find_ends(client: &Client, topic: &TopicDescription, patience: Duration
 }
 
 fn no_leader() -> ClientError {
-    // Programs know it by this code: so it ended while it was waited for.
+    // Programs rely on this code, which is what waiting for the partition would have produced.
     ClientError::Refused { code: ErrorCode::TimedOut, message: NO_LEADER.to_owned() }
 }
 
-/// Asks all partitions but those.
+/// Requests the offsets of all partitions except those in `but`.
 async fn ask_ends(client: &Client, topic: &TopicDescription, but: &BTreeSet<PartitionIndex>) -> Ends {
     let mut ends = Ends::new();
     for partitions in topic.partitions.chunks(QUESTIONS_MAX) {
@@ -96,7 +96,7 @@ async fn ask_ends(client: &Client, topic: &TopicDescription, but: &BTreeSet<Part
     ends
 }
 
-/// A table with holes is not what was asked for.
+/// Fails if the offsets of any partition could not be read.
 fn check_ends(topic: &TopicDescription, ends: &Ends) -> Result<(), Failure> {
     let mut unknown = ends.iter().filter_map(|(index, ends)| ends.as_ref().err().map(|error| (index, error)));
     let Some((first, error)) = unknown.next() else { return Ok(()) };
@@ -113,12 +113,12 @@ fn render_text(topic: &TopicDocument) -> String {
     let configs = configs.collect::<Vec<_>>().join(" ");
     let configs = if configs.is_empty() { "all at their defaults" } else { &configs };
     let others = topic.values.iter().filter(|(key, value)| {
-        // What an acknowledgement means says more than the largest number that there is.
+        // Omit values of `i64::MAX`: the durability line is more informative.
         !topic.configs.contains_key(*key) && value.parse() != Ok(i64::MAX)
     });
     let defaults = others.map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(" ");
     let mut head = vec![">PARTITION", ">LEADER", ">SHARD", ">EPOCH", ">START", ">END", "STATE"];
-    // A node alone has nothing to say of them.
+    // The replica columns are only useful with more than one replica.
     let has_replicas = topic.partitions.iter().any(|partition| replicas(partition).count() > 1);
     if has_replicas {
         head.splice(6..6, ["REPLICAS", "IN SYNC", ">LAG"]);
@@ -165,7 +165,7 @@ fn replicas(partition: &PartitionDocument) -> impl Iterator<Item = &ReplicaDocum
     partition.replicas.iter().flatten()
 }
 
-/// What is not as it should be.
+/// Describes the partition's problems, or returns `ok`.
 fn state(partition: &PartitionDocument) -> String {
     let leaderless = partition.leader.is_none().then(|| "no leader, takes no records".to_owned());
     let (replicas, in_sync) =
@@ -173,7 +173,7 @@ fn state(partition: &PartitionDocument) -> String {
     let lacks = (leaderless.is_none() && in_sync < replicas)
         .then(|| format!("{in_sync} of {replicas} replicas in sync"));
     let damaged = partition.damaged.then(|| "damaged, read-only".to_owned());
-    // Without a leader nothing else is to be expected. It may have one by now.
+    // A missing leader is reported only once, but the partition may have one by now.
     let unknown =
         partition.offsets_error.as_ref().filter(|error| leaderless.is_none() || *error != NO_LEADER);
     let unknown = unknown.map(|error| format!("offsets unknown: {error}"));

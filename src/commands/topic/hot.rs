@@ -1,4 +1,4 @@
-//! `topic hot`.
+//! `topic hot`: shows the busiest partitions.
 
 use clap::Args;
 use ringmain_admin::documents::{BusyDocument, HotDocument};
@@ -11,7 +11,7 @@ use crate::failure::{Failure, note};
 use crate::output::{Table, write_document, write_text};
 use crate::session::{if_known, with_client};
 
-/// Rows of the table, unless more are hot.
+/// The maximum number of table rows, unless more partitions are hot.
 const LISTED_MAX: usize = 10;
 
 #[derive(Debug, Args)]
@@ -21,7 +21,7 @@ Examples:
   ringmain topic hot orders --format json
 
 Lists the partitions of the whole cluster that have taken a tenth of a shard's writing or more in the last seconds. One is hot if it \
-gets as much as its shard can take. Keys are shown to who may read the topic.")]
+gets as much as its shard can take. Keys are shown to users who may read the topic.")]
 pub struct HotArguments {
     /// Only partitions of this topic.
     topic: Option<String>,
@@ -29,7 +29,7 @@ pub struct HotArguments {
     broker: BrokerArguments,
 }
 
-/// Prints the busiest partitions, and what helps those that are hot.
+/// Prints the busiest partitions, and remedies for the hot ones.
 pub(super) fn run(arguments: &HotArguments, format: Format) -> Result<(), Failure> {
     let told = with_client(&arguments.broker, async |client| {
         if let Some(name) = &arguments.topic
@@ -58,7 +58,7 @@ pub(super) fn run(arguments: &HotArguments, format: Format) -> Result<(), Failur
     write_text(&text(&document))
 }
 
-/// A table, and below it what helps each hot partition.
+/// Renders the table, followed by the remedies for each hot partition.
 pub fn text(document: &HotDocument) -> String {
     if document.partitions.is_empty() {
         return "no partition that you may see is hot, or takes a tenth of what its shard writes\n"

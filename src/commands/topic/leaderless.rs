@@ -1,4 +1,4 @@
-//! Partitions without a leader: nobody knows where they end, and whoever asks for that waits in vain.
+//! Detects leaderless partitions, whose offset requests would never complete.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,20 +10,21 @@ use ringmain_wire::native::cluster::NO_NODE;
 use crate::common::BrokerArguments;
 use crate::session::TIMEOUT_DEFAULT;
 
-/// Partitions have new leaders within a second: one that has none for so long may not get any soon.
+/// An election takes less than a second, so a partition that is leaderless for this long may stay so.
 const LEADERLESS_FOR: Duration = Duration::from_secs(2);
-/// The same where several brokers are named: a client leaves one that finds no leaders after some seconds, because others may.
+/// The longer limit used if several brokers are given: after some seconds a client moves on from a broker that finds no leaders, because
+/// another may.
 const LEADERLESS_EVERYWHERE_FOR: Duration = Duration::from_secs(6);
 
-/// How long a partition may have no leader before a command goes on without one.
+/// Returns how long a partition may be leaderless before a command continues without it.
 pub(super) fn patience(broker: &BrokerArguments) -> Duration {
     let usual = if broker.broker.contains(',') { LEADERLESS_EVERYWHERE_FOR } else { LEADERLESS_FOR };
-    // Before the question itself is given up.
+    // Must expire before the request itself times out.
     usual.min(broker.timeout.unwrap_or(TIMEOUT_DEFAULT) / 2)
 }
 
-/// All partitions of a topic without a leader, once that `sought` is among them, or any where none is sought. Whoever does not answer may
-/// only be slow.
+/// Waits until `sought` (or any partition, if `None`) is leaderless, then returns all leaderless partitions of the topic. Failed queries
+/// are retried, because the broker may only be slow.
 pub(super) async fn find_leaderless(
     client: &Client,
     topic: &str,

@@ -1,4 +1,4 @@
-//! `topic list`.
+//! `topic list`: lists topics.
 
 use clap::Args;
 use ringmain_admin::documents::TopicsDocument;
@@ -15,14 +15,14 @@ Examples:
   ringmain topic list
   ringmain topic list --format json")]
 pub struct ListArguments {
-    /// Also those of the broker itself.
+    /// Also list the broker's internal topics.
     #[arg(long)]
     internal: bool,
     #[command(flatten)]
     broker: BrokerArguments,
 }
 
-/// Prints all topics by name.
+/// Prints all topics, ordered by name.
 pub(super) fn run(arguments: &ListArguments, format: Format) -> Result<(), Failure> {
     let topics =
         with_client(&arguments.broker, async |client| Ok(client.list_topics(arguments.internal).await?))?;

@@ -1,4 +1,4 @@
-//! `ringmain topic …`.
+//! `ringmain topic …`: commands that manage, write and read topics.
 
 mod administer;
 mod consume;
@@ -30,7 +30,7 @@ pub enum TopicVerb {
     List(ListArguments),
     /// Show a topic: its partitions, offsets, settings, and what an acknowledgement means.
     Describe(DescribeArguments),
-    /// Show the busiest partitions and their keys, which of them are hot, and what helps.
+    /// Show the busiest partitions and their keys, which of them are hot, and remedies.
     Hot(HotArguments),
     /// Change settings of a topic.
     Alter(AlterArguments),
@@ -40,13 +40,13 @@ pub enum TopicVerb {
     Delete(DeleteArguments),
     #[command(hide = true)]
     Undelete(Ignored),
-    /// Write lines of stdin or files to a topic, a record each.
+    /// Write lines of stdin or files to a topic, one record per line.
     Produce(ProduceArguments),
     /// Read records of a topic.
     Consume(ConsumeArguments),
 }
 
-/// Runs one of them.
+/// Runs a `topic` subcommand.
 pub fn run(verb: TopicVerb, format: Format) -> Result<(), Failure> {
     match verb {
         TopicVerb::Create(arguments) => administer::create(arguments, format),

@@ -1,4 +1,4 @@
-//! `KEY=VALUE` on the command line.
+//! Parses `KEY=VALUE` topic settings from the command line.
 
 use ringmain_wire::native::messages::ConfigEntry;
 
@@ -10,10 +10,10 @@ pub(super) struct Setting {
 }
 
 impl Setting {
-    /// Reads `KEY=VALUE`; the value may hold further equals signs.
+    /// Parses `KEY=VALUE`. The value may contain further equals signs.
     ///
     /// # Errors
-    /// What was expected.
+    /// Returns a description of the expected format.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         match text.split_once('=') {
             Some((key, value)) if !key.is_empty() => {
@@ -23,12 +23,12 @@ impl Setting {
         }
     }
 
-    /// What it is called.
+    /// Returns the name of the setting.
     pub(super) fn key(&self) -> &str {
         &self.key
     }
 
-    /// As it is sent.
+    /// Converts the setting to its wire form.
     pub(super) fn into_entry(self) -> ConfigEntry {
         ConfigEntry { key: self.key, value: self.value }
     }

@@ -1,4 +1,4 @@
-//! A topic that does not exist: which one may be meant, and how to create it.
+//! Hints for a topic that does not exist: a similar name, and how to create it.
 
 use ringmain_client::{Client, ClientError};
 use ringmain_wire::native::errors::ErrorCode;
@@ -6,8 +6,8 @@ use ringmain_wire::native::errors::ErrorCode;
 use crate::failure::Failure;
 use crate::suggest::nearest;
 
-/// What a user is told when a request about the topic `name` failed; where there is no such topic, those that there are
-/// are looked at.
+/// Converts the error of a request about the topic `name` into a failure for the user. For an unknown topic, searches the existing ones for
+/// a similar name.
 pub(super) async fn explain(client: &Client, name: &str, error: ClientError) -> Failure {
     if error.code() != ErrorCode::UnknownTopicOrPartition {
         return error.into();
@@ -16,7 +16,7 @@ pub(super) async fn explain(client: &Client, name: &str, error: ClientError) -> 
         Ok(topics) if topics.iter().all(|topic| topic.name != name) => {
             no_topic(name, topics.into_iter().map(|topic| topic.name))
         }
-        // It is a partition that does not exist, or nobody can be asked.
+        // Either a partition is what does not exist, or the topics cannot be listed.
         _ => error.into(),
     }
 }

@@ -8,7 +8,7 @@ use ringmain_wire::plural::counted;
 use crate::common::Format;
 use crate::failure::note;
 
-/// All ACLs, for a note. A failure to list them is reported and does not stop the command.
+/// Lists all ACLs for use in a note. A failure is reported but does not stop the command.
 pub(super) async fn list_for_note(client: &Client, format: Format) -> Vec<AclEntry> {
     client.list_acls().await.map(|response| response.acls).unwrap_or_else(|error| {
         note(format, "permissions", &format!("cannot check which permissions name this user: {error}"));

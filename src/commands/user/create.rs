@@ -1,4 +1,4 @@
-//! `user create`.
+//! `user create`: creates a user.
 
 use core::time::Duration;
 
@@ -24,16 +24,16 @@ Examples:
   ringmain user create admin --super --password-file - < admin.password
   ringmain user create CN=admin --super --no-password   # has a certificate")]
 pub struct CreateArguments {
-    /// Its name.
+    /// Name of the new user.
     #[arg(value_name = "USER")]
     name: String,
     /// The file whose first line is the password; - reads it from stdin.
     #[arg(long, value_name = "FILE", required_unless_present = "no_password")]
     password_file: Option<String>,
-    /// It shows a certificate, and cannot log in with a password. Only with --super: without that right, there is nothing to be created.
+    /// The user authenticates with a certificate and has no password. Requires --super: otherwise there is nothing to create.
     #[arg(long, conflicts_with = "password_file", requires = "is_super")]
     no_password: bool,
-    /// It may do everything.
+    /// Make the user a superuser, who may do everything.
     #[arg(long = "super")]
     is_super: bool,
     /// Native address of the broker, or several separated by commas.
@@ -44,10 +44,10 @@ pub struct CreateArguments {
     timeout: Option<Duration>,
     #[command(flatten)]
     tls: TlsArguments,
-    /// The user to log in as, where the broker asks for that.
+    /// The user to log in as, if the broker requires authentication.
     #[arg(long, env = "RINGMAIN_USER", value_name = "NAME", help_heading = "Login")]
     user: Option<String>,
-    /// The file with the password of that one: --password-file has the new user's.
+    /// File with the password of --user; --password-file has the new user's.
     #[arg(long, env = "RINGMAIN_PASSWORD_FILE", value_name = "FILE", help_heading = "Login")]
     user_password_file: Option<String>,
 }
@@ -60,12 +60,12 @@ impl CreateArguments {
     }
 }
 
-/// Creates a user. The password stays here: the broker is given what checks it.
+/// Creates a user. The password never leaves this host: the broker only receives credentials derived from it.
 pub(super) fn run(arguments: &CreateArguments, format: Format) -> Result<(), Failure> {
     if let (Some(user), None) = (&arguments.user, &arguments.user_password_file)
         && !user.is_empty()
     {
-        let words = format!("nothing says where the password of user {user:?} is, who is to log in");
+        let words = format!("no password file is given to log in as user {user:?}");
         return Err(
             Failure::usage(words).hint("name a file with --user-password-file or RINGMAIN_PASSWORD_FILE")
         );

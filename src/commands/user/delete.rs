@@ -1,4 +1,4 @@
-//! `user delete`.
+//! `user delete`: deletes users.
 
 use clap::Args;
 use ringmain_admin::documents::DeletedUsersDocument;
@@ -19,17 +19,17 @@ Examples:
   ringmain user delete billing --with-acls
   ringmain user delete billing-test-1 billing-test-2")]
 pub struct DeleteArguments {
-    /// Their names.
+    /// Names of the users.
     #[arg(required = true, value_name = "USER")]
     users: Vec<String>,
-    /// Also remove the permissions that name them. Otherwise the next user of the same name inherits those.
+    /// Also remove their ACLs. Otherwise the next user of the same name inherits them.
     #[arg(long)]
     with_acls: bool,
     #[command(flatten)]
     broker: BrokerArguments,
 }
 
-/// Deletes users one after the other; the first that is not there ends it.
+/// Deletes the users in order, stopping at the first that does not exist.
 pub(super) fn run(arguments: &DeleteArguments, format: Format) -> Result<(), Failure> {
     let mut deleted = Vec::new();
     let ended = with_client(&arguments.broker, async |client| {
@@ -60,14 +60,14 @@ pub(super) fn run(arguments: &DeleteArguments, format: Format) -> Result<(), Fai
         }
         Ok(())
     });
-    // Also where another one could not go.
+    // Report the deleted users even if a later deletion failed.
     if format == Format::Json && !deleted.is_empty() {
         write_document(&DeletedUsersDocument { users: deleted })?;
     }
     ended
 }
 
-/// Removes ACLs after their user is gone: the other order would lift its bans for a moment, and for good if it could not be deleted.
+/// Removes the ACLs of a deleted user. Removing them first would lift its deny rules briefly, or permanently if the deletion failed.
 async fn remove_acls(client: &Client, acls: &[AclEntry]) -> Result<(), ClientError> {
     for remove in acls.chunks(CHANGED_MAX) {
         client
@@ -77,7 +77,7 @@ async fn remove_acls(client: &Client, acls: &[AclEntry]) -> Result<(), ClientErr
     Ok(())
 }
 
-/// Takes all from a user that it has.
+/// Deletes a user by removing all its credentials and its superuser flag.
 async fn delete(client: &Client, user: &UserDescription) -> Result<(), ClientError> {
     let gone = |mechanism| LoginChange { mechanism, kept: None };
     let logins = user.logins.iter().map(|login| gone(login.mechanism)).collect();

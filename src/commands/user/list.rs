@@ -1,4 +1,4 @@
-//! `user list`.
+//! `user list`: lists users.
 
 use clap::Args;
 use ringmain_admin::documents::UsersDocument;
@@ -18,7 +18,7 @@ pub struct ListArguments {
     broker: BrokerArguments,
 }
 
-/// Prints users by name.
+/// Prints the users, ordered by name.
 pub(super) fn run(arguments: &ListArguments, format: Format) -> Result<(), Failure> {
     let users = with_client(&arguments.broker, async |client| Ok(client.list_users().await?))?;
     let document = UsersDocument::new(users);

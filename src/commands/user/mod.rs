@@ -1,4 +1,4 @@
-//! `ringmain user …`.
+//! `ringmain user …`: commands that manage users.
 
 mod acls;
 mod create;
@@ -23,7 +23,7 @@ pub enum UserVerb {
     Delete(DeleteArguments),
 }
 
-/// Runs one of them.
+/// Runs a `user` subcommand.
 pub fn run(verb: &UserVerb, format: Format) -> Result<(), Failure> {
     match verb {
         UserVerb::Create(arguments) => create::run(arguments, format),

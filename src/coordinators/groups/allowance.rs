@@ -1,21 +1,22 @@
-//! How much is done in one go: what else the shard does goes on in between.
+//! A budget that limits how much work is done at once, so that the shard's other work can run in between.
 
-/// Steps that are left, of about a microsecond each. Below zero is what was done too much: it is missing where the rest is put back.
+/// The remaining steps, of about a microsecond each. A negative value is an overrun, which is deducted from the allowance that it is put
+/// back into.
 #[derive(Clone, Copy, Debug)]
 pub struct Allowance(isize);
 
 impl Allowance {
-    /// For so many steps.
+    /// Creates an allowance of `steps` steps.
     pub const fn new(steps: usize) -> Self {
         Self(signed(steps))
     }
 
-    /// Whether anything may be done.
+    /// Returns whether any steps remain.
     pub const fn is_left(self) -> bool {
         self.0 > 0
     }
 
-    /// Takes so many steps out for one of several, or what is left.
+    /// Splits off `steps` steps, or all that remain, for one of several tasks.
     pub const fn share(&mut self, steps: usize) -> Self {
         let (steps, left) = (signed(steps), if self.0 > 0 { self.0 } else { 0 });
         let share = if steps < left { steps } else { left };
@@ -23,12 +24,12 @@ impl Allowance {
         Self(share)
     }
 
-    /// What one has not needed is there for the others.
+    /// Returns a task's unused steps, making them available to the other tasks.
     pub const fn put_back(&mut self, rest: Self) {
         self.0 = self.0.saturating_add(rest.0);
     }
 
-    /// Something was done that may have taken more than was left.
+    /// Deducts the steps of completed work, which may exceed the remaining ones.
     pub const fn spend(&mut self, steps: usize) {
         self.0 = self.0.saturating_sub(signed(steps));
     }

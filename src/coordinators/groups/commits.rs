@@ -1,4 +1,4 @@
-//! Offsets that are to be kept: looked at some at a time, and written down together.
+//! Offset commits. The offsets of a commit are validated in chunks and then logged together.
 
 use std::vec::IntoIter;
 
@@ -16,30 +16,30 @@ use super::{
     Request, Ticket, TopicShape, Topics,
 };
 
-/// So many are looked at in one go.
+/// The number of offsets validated in one chunk.
 pub(super) const OFFSETS_AT_ONCE: usize = 256;
-/// And so many of them in a step.
+/// The number of offsets whose validation counts as one step.
 const OFFSETS_A_STEP: usize = 2;
 
-/// What a client commits.
+/// An offset commit in progress.
 #[derive(Debug)]
 pub(super) struct Commit {
     ticket: Ticket,
     from: Caller,
     group: Name,
-    /// Up to when the client wants them to be kept.
+    /// The expiry time that the client has requested for the offsets.
     expires: Option<TimestampMs>,
-    /// Those that are still to be looked at.
+    /// The offsets that are still to be validated.
     offsets: IntoIter<CommitOffset>,
-    /// The topic of the last one, and what is there of that name: the next one is often of the same.
+    /// The topic of the previous offset and its lookup result, cached because the next offset often has the same topic.
     last: (String, Option<TopicShape>),
-    /// What became of each, and which partition it is of.
+    /// The result and the partition of each offset.
     results: Vec<Result<(), GroupError>>,
     partitions: Vec<Option<PartitionId>>,
-    /// Memory that they take beyond what the group holds.
+    /// The memory that the offsets need beyond what the group already holds.
     growth: usize,
     entry: Entry,
-    /// What was asked about the group since.
+    /// Requests for the group that have arrived since and wait for this commit.
     behind: Vec<(Ticket, Request)>,
 }
 
@@ -88,7 +88,7 @@ impl Coordinator {
         }
     }
 
-    /// Goes on with the next commit of many offsets.
+    /// Validates the next chunk of the next large commit.
     pub(super) fn go_on_with_commit(&mut self, now: Now, topics: &dyn Topics, left: &mut Allowance) {
         let Some(mut commit) = self.commits.pop_front() else { return };
         left.spend(OFFSETS_AT_ONCE / OFFSETS_A_STEP);
@@ -106,7 +106,7 @@ impl Coordinator {
         }
     }
 
-    /// Lets a request wait for a commit that it may be meant to come behind. Gives it back if there is none for its group.
+    /// Queues a request behind an unfinished commit of its group, to preserve their order. Returns the request if there is no such commit.
     pub(super) fn wait_for_commit(&mut self, ticket: Ticket, request: Request) -> Option<Request> {
         let mut commits = self.commits.iter_mut();
         match commits.find(|commit| request.group() == Some(&*commit.group)) {
@@ -116,7 +116,7 @@ impl Coordinator {
         None
     }
 
-    /// Refuses commits that are not written down yet, and what waits for them: those that have an offset of this topic, or all.
+    /// Rejects unlogged commits and the requests that wait for them: those with an offset of the topic `of`, or all if it is `None`.
     pub(super) fn refuse_commits(&mut self, of: Option<&str>, error: &GroupError) {
         let commits = core::mem::take(&mut self.commits).into_iter();
         let is_meant = |commit: &Commit| of.is_none_or(|topic| commit.entry.has_offset_of(topic));
@@ -130,7 +130,7 @@ impl Coordinator {
         }
     }
 
-    /// Whether each of the next ones can be kept, as it seems now.
+    /// Validates the next chunk of offsets against the current state.
     fn look_at_offsets(&self, now: Now, commit: &mut Commit, topics: &dyn Topics) {
         let (nothing, group) = (Offsets::default(), self.groups.get(&commit.group));
         let held = group.map_or(&nothing, |group| &group.offsets);
@@ -159,12 +159,13 @@ impl Coordinator {
         }
     }
 
-    /// Writes all of them down that can be kept, if whoever commits them may.
+    /// Logs all valid offsets, if the client is allowed to commit for the group.
     fn finish_commit(&mut self, now: Now, commit: Commit) -> Result<(), GroupError> {
         let Commit { ticket, from, group: name, results, partitions, mut growth, entry, .. } = commit;
         let checked = self.with_group(now, &name, |group, cx| {
             match group.check_commit(cx, &from, partitions.into_iter()) {
-                // Older producers do not know whose offsets they commit. And whoever gets a partition in a rebalance waits for the transaction.
+                // Older producers do not know which member they commit for. During a rebalance, the new owner of a partition waits for the
+                // transaction.
                 Err(_) if entry.transaction.is_some() && from.generation < 0 && from.member.is_empty() => {
                     Ok(())
                 }
@@ -177,7 +178,7 @@ impl Coordinator {
                 checked?;
                 self.groups.get(&name).map_or(0, Group::logged_bytes)
             }
-            // Who takes no part in a group may keep offsets under its name: that makes it.
+            // A client that is not a member may commit offsets under a group's name, which creates the group.
             None if from.generation < 0 => 0,
             None => return Err(GroupError::UnknownGroup),
         };
@@ -185,7 +186,7 @@ impl Coordinator {
             growth += GROUP_BYTES + name.len();
         }
         if growth > 0 && held + growth > GROUP_BYTES_MAX {
-            // However long it waits.
+            // Retrying would never help.
             return Err(GroupError::TooLarge);
         }
         if growth > self.room_bytes {

@@ -1,4 +1,4 @@
-//! What a group is given to work with.
+//! The context that a coordinator passes to its groups.
 
 use std::collections::VecDeque;
 
@@ -11,7 +11,7 @@ use super::timers::Timers;
 use super::topic_log::TopicLog;
 use super::{Answer, Ticket};
 
-/// One moment of a coordinator's life, as its groups see it.
+/// The current time and the parts of the coordinator that a group may use.
 #[derive(Debug)]
 pub(super) struct Context<'a> {
     pub(super) now: Now,
@@ -27,7 +27,7 @@ impl Context<'_> {
     }
 }
 
-/// What a coordinator wants done.
+/// The pending outputs of a coordinator.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
     pub(super) timers: Timers,

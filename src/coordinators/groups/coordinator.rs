@@ -27,13 +27,13 @@ use super::{
     TopicChange, TopicOffsets, Topics,
 };
 
-/// What expires at the same time is dealt with in pieces of so many timers.
+/// The maximum number of expired timers that are handled at once.
 const TIMERS_AT_ONCE: usize = 100;
 
-/// Answers for the groups of one partition.
+/// Manages the groups of one partition.
 ///
-/// After every `handle_*` call, [`poll_append`](Self::poll_append) and [`poll_answer`](Self::poll_answer) say what to do;
-/// [`deadline`](Self::deadline) says when [`handle_time`](Self::handle_time) is wanted. Every ticket is answered once.
+/// After every `handle_*` call, [`poll_append`](Self::poll_append) and [`poll_answer`](Self::poll_answer) return what to do;
+/// [`deadline`](Self::deadline) returns when to call [`handle_time`](Self::handle_time). Every ticket gets exactly one response.
 #[derive(Debug)]
 pub struct Coordinator {
     pub(super) settings: GroupSettings,
@@ -41,33 +41,33 @@ pub struct Coordinator {
     pub(super) out: Outbox,
     pub(super) sweep: Sweep,
     pub(super) topic_changes: Vec<PendingChange>,
-    /// Offsets of which the log may have others.
+    /// Offsets whose value in the log may differ from the one in memory.
     pub(super) doubts: BTreeSet<OffsetPlace>,
     pub(super) pending: Pending,
-    /// Groups that may have a leader which does not see when a topic grows.
+    /// Groups whose leader may not notice when a topic gains partitions.
     may_miss_growth: BTreeSet<Name>,
     ids: MemberIds,
-    /// What topics have gone through.
+    /// The log of topic changes.
     topic_log: TopicLog,
-    /// What topics have gone through, on its way through groups.
+    /// Topic changes that are being applied to the groups incrementally.
     pub(super) walks: VecDeque<Walk>,
     pub(super) readers: Readers,
-    /// Commits of many offsets, each with some of them to be looked at.
+    /// Large commits that still have offsets to validate.
     pub(super) commits: VecDeque<Commit>,
-    /// What was asked since something long began to take effect.
+    /// Requests that wait while a large append is only partly applied.
     pub(super) behind: Vec<(Ticket, Request)>,
-    /// More has expired than was dealt with at once.
+    /// More timers have expired than could be handled at once.
     pub(super) is_late: bool,
-    /// Groups that go on when there is time.
+    /// Groups with unfinished work, which continues when there is time.
     pub(super) busy: Busy,
     pub(super) may_lack_topics: bool,
     held_bytes: usize,
-    /// Memory that may be held beyond that.
+    /// The memory that may still be used in addition to `held_bytes`.
     pub(super) room_bytes: usize,
 }
 
 impl Coordinator {
-    /// A coordinator without groups. Ids of members follow from `seed`, which no other coordinator may have.
+    /// Creates a coordinator without groups. Member ids are derived from `seed`, which must be unique among coordinators.
     pub fn new(now: Now, settings: GroupSettings, seed: u64) -> Self {
         let mut out = Outbox::default();
         out.timers.set(Timer::Retention, now.mono + settings.offsets_retention_check);
@@ -94,27 +94,27 @@ impl Coordinator {
         }
     }
 
-    /// Groups that it knows.
+    /// Returns the number of groups.
     pub fn groups(&self) -> usize {
         self.groups.len()
     }
 
-    /// Memory that its groups hold, in bytes.
+    /// Returns the memory used by the groups, in bytes.
     pub fn held_bytes(&self) -> usize {
         self.held_bytes + self.pending.bytes()
     }
 
-    /// How much more memory groups may take from now on. At the limit members, groups and offsets are refused that are new.
+    /// Sets how much additional memory the groups may use. At the limit, new members, groups and offsets are rejected.
     pub fn set_room(&mut self, bytes: usize) {
         self.room_bytes = bytes;
     }
 
-    /// Whether others may know another topic of a name than this node does: then it cannot say of which one an offset is.
+    /// Sets whether other nodes may know a different topic under the same name. If so, offsets cannot be attributed to a topic id.
     pub fn set_may_lack_topics(&mut self, may_lack_topics: bool) {
         self.may_lack_topics = may_lack_topics;
     }
 
-    /// The groups whose names begin with `prefix`, by name, or those of them behind one.
+    /// Lists the groups whose names begin with `prefix`, in name order, optionally starting after the name `after`.
     pub fn list(&self, prefix: &str, after: Option<&str>) -> impl Iterator<Item = GroupSummary> {
         let from = after.map_or(Bound::Included(prefix), Bound::Excluded);
         let groups = self.groups.range::<str, _>((from, Bound::Unbounded));
@@ -122,7 +122,7 @@ impl Coordinator {
         groups.map(|(_, group)| group.summary())
     }
 
-    /// Someone asks. `topics` are those that there are: offsets of others are not taken.
+    /// Handles a request. `topics` has the existing topics; offsets for any other topic are rejected.
     pub fn handle(&mut self, now: Now, ticket: Ticket, request: Request, topics: &dyn Topics) {
         if self.out.journal.is_settling() {
             self.behind.push((ticket, request));
@@ -197,32 +197,33 @@ impl Coordinator {
         self.settle(now);
     }
 
-    /// A batch is durable, or could not be stored and never will be.
+    /// Handles the result of an append: the batch is either durable or has permanently failed.
     pub fn handle_appended(&mut self, now: Now, number: AppendNumber, result: Result<(), GroupError>) {
         self.out.journal.handle_appended(number, result);
         self.settle(now);
     }
 
-    /// A batch was not durable in time, and may be later. Whoever waits for it is told that it has failed, and so it stays.
+    /// Handles an append that timed out but may still become durable. Waiting requests fail, and that outcome is final.
     pub fn handle_timed_out(&mut self, now: Now, number: AppendNumber) {
         self.out.journal.handle_timed_out(number);
         self.settle(now);
     }
 
-    /// People may know of other topics than before. Members who mean them by a pattern are told with their next heartbeats.
+    /// Handles an ACL change, which may change the topics that users can see. Members that subscribe by pattern are updated on their next
+    /// heartbeat.
     pub fn handle_permissions(&mut self) {
         self.topic_log.note_any();
     }
 
-    /// A topic is gone or has grown.
+    /// Handles the creation, deletion or growth of a topic.
     pub fn handle_topic(&mut self, now: Now, change: TopicChange) {
         self.topic_log.note(change.topic());
         if matches!(change, TopicChange::Deleted { .. }) {
-            // It was there when their offsets were looked at. Clients ask again, and are told of each.
+            // The topic still existed when these commits were validated. Clients retry and then get a result for each offset.
             self.refuse_commits(Some(change.topic()), &GroupError::Loading);
         }
         let growing = match &change {
-            // It has one partition at least.
+            // A new topic has at least one partition.
             TopicChange::Created { topic } => Some((topic.clone(), 0..1)),
             TopicChange::Grown { topic, partitions, .. } => Some((topic.clone(), partitions.clone())),
             TopicChange::Deleted { .. } => None,
@@ -230,7 +231,7 @@ impl Coordinator {
         if !matches!(change, TopicChange::Created { .. }) {
             self.begin_walk(now, News::Change(PendingChange::new(now, change)));
         }
-        // Behind the offsets at which its new partitions begin.
+        // This walk must follow the one that logs the start offsets of the new partitions.
         if let Some((topic, partitions)) = growing.filter(|_| !self.may_miss_growth.is_empty()) {
             let groups = self.may_miss_growth.iter().cloned().collect();
             self.begin_walk(now, News::Growth { topic, partitions, groups });
@@ -238,7 +239,7 @@ impl Coordinator {
         self.settle(now);
     }
 
-    /// Time has passed.
+    /// Handles expired timers.
     pub fn handle_time(&mut self, now: Now) {
         for _ in 0..TIMERS_AT_ONCE {
             let Some(timer) = self.out.timers.pop_due(now.mono) else { break };
@@ -273,28 +274,29 @@ impl Coordinator {
         self.settle(now);
     }
 
-    /// When [`handle_time`](Self::handle_time) is wanted next. What is due already and was too much at once is [`work`](Self::work).
+    /// Returns when [`handle_time`](Self::handle_time) should be called next. A backlog of expired timers is handled by
+    /// [`work`](Self::work) instead.
     pub fn deadline(&self) -> Option<Mono> {
         self.out.timers.next().filter(|_| !self.is_late)
     }
 
-    /// The next batch for the log.
+    /// Returns the next batch to append to the log.
     pub fn poll_append(&mut self) -> Option<Append> {
         self.out.journal.poll_append()
     }
 
-    /// The next answer.
+    /// Returns the next response.
     pub fn poll_answer(&mut self) -> Option<(Ticket, Answer)> {
         self.out.answers.pop_front()
     }
 
-    /// The node stops: members that wait for each other are told to look elsewhere. What is being written is still
-    /// finished and answered.
+    /// Prepares for shutdown: members that are waiting for each other are told to find another coordinator. Appends in flight still
+    /// complete and get their responses.
     pub fn dismiss(&mut self, now: Now) {
         for (ticket, request) in core::mem::take(&mut self.behind) {
             self.answer(ticket, request.refuse(GroupError::NotCoordinator));
         }
-        // Most have nobody who waits.
+        // Most groups have no waiting members.
         let groups = self.groups.iter().filter(|(_, group)| !group.is_deserted());
         let names: Vec<Name> = groups.map(|(name, _)| name.clone()).collect();
         for name in names {
@@ -302,7 +304,8 @@ impl Coordinator {
         }
     }
 
-    /// Its partition is led elsewhere, or is gone: gives everybody who waits an answer that says so.
+    /// Closes the coordinator because its partition is led elsewhere or was deleted. Returns a response that says so for every waiting
+    /// request.
     pub fn close(mut self, now: Now) -> Vec<(Ticket, Answer)> {
         self.refuse_commits(None, &GroupError::NotCoordinator);
         for then in self.out.journal.abandon() {
@@ -316,7 +319,7 @@ impl Coordinator {
         self.out.answers.push_back((ticket, answer));
     }
 
-    /// Gives a group what it needs to act, and forgets it if nothing of it is left.
+    /// Runs `act` on an existing group, and removes the group if it has no state left afterwards.
     pub(super) fn with_group<T>(
         &mut self,
         now: Now,
@@ -342,7 +345,7 @@ impl Coordinator {
         Some(result)
     }
 
-    /// The same, for a group that comes into being if it is not there.
+    /// Like `with_group`, but creates the group if it does not exist.
     pub(super) fn with_any_group<T>(
         &mut self,
         now: Now,
@@ -414,7 +417,7 @@ impl Coordinator {
         Ok(())
     }
 
-    /// All that has to be written for the log to hold nothing of a group, what is on its way there included.
+    /// Returns the tombstones that remove a group from the log completely, including its records in flight.
     pub(super) fn tombstones(&self, name: &Name) -> Vec<Record> {
         let partitions = self.partitions(name).into_iter();
         let forget = |(topic, partition): (String, _)| Record::forget(name, &topic, partition);
@@ -422,7 +425,7 @@ impl Coordinator {
         partitions.map(forget).chain(end).collect()
     }
 
-    /// The partitions of which a group has offsets, or is about to.
+    /// Returns the partitions for which a group has committed, in-flight or transactional offsets.
     pub(super) fn partitions(&self, name: &Name) -> BTreeSet<(String, PartitionIndex)> {
         let held = self.groups.get(name).into_iter().flat_map(|group| group.offsets.iter());
         let held = held.map(|(topic, partition, _)| (topic.to_owned(), partition));
@@ -431,12 +434,12 @@ impl Coordinator {
         held.chain(coming.map(|(_, topic, partition)| (topic, partition))).collect()
     }
 
-    /// Writes records down, if there are any; what follows comes in its turn in any case.
+    /// Appends records, if there are any. `then` runs in either case.
     pub(super) fn write(&mut self, now: Now, records: Vec<Record>, then: Then) {
         self.write_entry(now, records.into_iter().collect(), then);
     }
 
-    /// The same.
+    /// Like `write`, for records that are already encoded.
     pub(super) fn write_entry(&mut self, now: Now, entry: Entry, then: Then) {
         if entry.is_empty() {
             self.follow(now, then, &Ok(()));
@@ -445,7 +448,7 @@ impl Coordinator {
         }
     }
 
-    /// Lets something follow when all that is on its way is settled.
+    /// Runs `then` once all appends in flight have completed.
     pub(super) fn follow_all(&mut self, now: Now, then: Then) {
         if let Some(then) = self.out.journal.push_behind(then) {
             self.follow(now, then, &Ok(()));

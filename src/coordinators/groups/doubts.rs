@@ -1,7 +1,8 @@
-//! Offsets of which the log may have others than members are told: it may take a batch that nobody waits for any longer.
+//! Repairs offsets whose value in the log may differ from the one reported to members, because an append that timed out may still be
+//! stored.
 //!
-//! Whoever coordinates next would go on from there, and members would skip what they were told to read again. So what they are told is
-//! written down behind it.
+//! The next coordinator would resume from the logged value, and members would skip records that they were told to read again. So the
+//! reported value is logged again after the uncertain one.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -15,26 +16,26 @@ use super::journal::Then;
 use super::record::Record;
 use super::timers::Timer;
 
-/// The partition of a topic that a group has committed an offset for, or has not.
+/// Identifies an offset, committed or not, by group, topic and partition.
 pub(super) type OffsetPlace = (Name, String, PartitionIndex);
 
-/// After a log that took something too late is given something again.
+/// The delay before writing again to a log that was too slow.
 const AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 impl Coordinator {
-    /// The log may have another offset than members are told.
+    /// Marks an offset whose value in the log may differ from the one reported to members.
     pub(super) fn doubt(&mut self, now: Now, place: OffsetPlace) {
         self.doubts.insert(place);
         self.out.timers.set_once(Timer::Doubts, now.mono + AGAIN_AFTER);
     }
 
-    /// Writes down what members are told, wherever the log may have something else.
+    /// Logs the reported value of every offset that is marked as uncertain.
     pub(super) fn settle_doubts(&mut self, now: Now) {
         let coming = self.out.journal.unsettled().filter_map(Record::offset_place);
         let coming: BTreeSet<OffsetPlace> = coming.collect();
         for place in core::mem::take(&mut self.doubts) {
             if coming.contains(&place) || self.pending.has(&place) {
-                // It would stand behind that, and take it back.
+                // The record would follow the newer, unfinished commit and undo it.
                 self.doubt(now, place);
                 continue;
             }

@@ -1,72 +1,72 @@
-//! Why a coordinator refuses, in terms of groups. Protocols map it onto their own codes at their edge.
+//! The errors of the group coordinator. Each protocol maps them to its own codes at its boundary.
 
 use core::fmt;
 
 use super::Name;
 
-/// Why a request was refused, or a part of it.
+/// The reason why a request, or part of one, was rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GroupError {
-    /// The groups of this coordinator are still being read; ask again soon.
+    /// The coordinator is still loading its groups; retry shortly.
     Loading,
-    /// Nothing can be made durable at the moment; ask again soon.
+    /// Nothing can be made durable at the moment; retry shortly.
     Unavailable,
     /// Another node or shard coordinates this group.
     NotCoordinator,
-    /// A group has a name.
+    /// The group name is empty or too long.
     InvalidName,
     /// There is no such group.
     UnknownGroup,
-    /// The group has members, and this is possible only without.
+    /// The operation requires a group without members.
     NotEmpty,
-    /// The group has no such member: it has been silent for too long, has left, or never joined.
+    /// The group has no such member: its session has expired, it has left, or it never joined.
     UnknownMember,
     /// Another member has taken over this instance id.
     FencedInstance,
-    /// The member speaks of a generation that is over.
+    /// The member's generation is outdated.
     StaleGeneration,
-    /// Members are to join again.
+    /// The group is rebalancing, and members must rejoin.
     Rebalancing,
     /// Join again with this id (KIP-394).
     MemberIdRequired(Name),
-    /// No more members, groups or offsets fit.
+    /// There is no capacity for more members, groups or offsets.
     Full,
     /// No protocol is common to all members.
     InconsistentProtocol,
     /// The session timeout is out of bounds.
     InvalidSessionTimeout,
-    /// What goes with a committed offset is too long.
+    /// The metadata of a committed offset is too long.
     MetadataTooLarge,
-    /// The request, or the group with it, is larger than one entry of the log.
+    /// The request, or the group after applying it, is larger than one log entry.
     TooLarge,
-    /// A member still reads this topic.
+    /// A member is still subscribed to this topic.
     Subscribed,
     /// There is no such topic or partition.
     UnknownPartition,
-    /// The group's members speak another protocol.
+    /// The group's members use a different protocol.
     OtherProtocol,
-    /// The request is none: why.
+    /// The request is invalid for the given reason.
     InvalidRequest(&'static str),
-    /// The member speaks of another epoch than it was told; it is to drop what it has and join again.
+    /// The member's epoch is not the one it was given. It must drop its partitions and rejoin.
     FencedMemberEpoch,
-    /// A member that lives has this instance id.
+    /// A live member has this instance id.
     UnreleasedInstance,
-    /// The member asks for an assignor that is not known.
+    /// The member has requested an unknown assignor.
     UnknownAssignor,
-    /// The member has been told of another epoch meanwhile.
+    /// The member has been given a newer epoch in the meantime.
     StaleMemberEpoch,
-    /// The pattern of topics is none.
+    /// The topic pattern is invalid.
     InvalidPattern,
-    /// Whoever asks may not do that with the group.
+    /// The client is not authorized for this operation on the group.
     NotPermitted,
-    /// Whoever asks may not know of a topic that the group reads, or is to read.
+    /// The client is not authorized to describe a topic that the group subscribes, or would subscribe, to.
     HiddenTopic,
     /// The transaction was aborted, and its producer fenced.
     FencedProducer,
 }
 
 impl GroupError {
-    /// Its number in Kafka's protocol.
+    /// Returns the error code in Kafka's protocol.
     pub const fn kafka_code(&self) -> i16 {
         match self {
             Self::UnknownPartition => 3,
@@ -87,7 +87,7 @@ impl GroupError {
             Self::Full => 81,
             Self::FencedInstance => 82,
             Self::Subscribed => 86,
-            // Who asks for such a group is told that there is none.
+            // A client that requests such a group is told that it does not exist.
             Self::OtherProtocol => 69,
             Self::InvalidRequest(_) => 42,
             Self::FencedMemberEpoch => 110,
@@ -106,7 +106,7 @@ impl fmt::Display for GroupError {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str(match self {
             Self::Loading => "the group's coordinator is still reading its log; try again",
-            Self::Unavailable => "the group's log takes nothing at the moment; try again",
+            Self::Unavailable => "the group's log accepts no writes at the moment; try again",
             Self::NotCoordinator => "another node or shard coordinates this group",
             Self::InvalidName => "a group has a name of 1 to 32767 bytes",
             Self::UnknownGroup => "there is no such group",
@@ -118,26 +118,32 @@ impl fmt::Display for GroupError {
             Self::MemberIdRequired(member) => {
                 return write!(out, "join again as member {member}");
             }
-            Self::Full => "the group's coordinator has no room for more members, groups or offsets",
+            Self::Full => "the group's coordinator has no capacity for more members, groups or offsets",
             Self::InconsistentProtocol => "the group's members have no protocol in common with this one",
             Self::InvalidSessionTimeout => "the session timeout is out of the broker's bounds",
             Self::MetadataTooLarge => "the metadata of a committed offset is too long",
-            Self::TooLarge => "the group would not fit into one entry of its log; ask for less, or use several groups",
+            Self::TooLarge => {
+                "the group would not fit into one entry of its log; ask for less, or use several groups"
+            }
             Self::Subscribed => "a member of the group still reads this topic",
             Self::UnknownPartition => "there is no such topic or partition",
             Self::OtherProtocol => "the group's members speak another protocol",
             Self::InvalidRequest(why) => why,
             Self::FencedMemberEpoch => {
-                "the member is not in the epoch that it speaks of; it has to drop its partitions and join again"
+                "the member's epoch is not its current one; it has to drop its partitions and join again"
             }
             Self::UnreleasedInstance => "another member has this instance id and has not left",
             Self::UnknownAssignor => "the broker has the assignors uniform and range",
             Self::StaleMemberEpoch => "the member has gone on to another epoch",
-            Self::InvalidPattern => "the pattern of topics is no regular expression of RE2, or too large",
+            Self::InvalidPattern => {
+                "the topic pattern is not a valid RE2 regular expression, or is too large"
+            }
             Self::NotPermitted => "that is not permitted with this group",
             Self::FencedProducer => "the transaction was aborted, and its producer fenced",
-// In Kafka's words, which its tools print.
-            Self::HiddenTopic => "The group has described topic(s) that the client is not authorized to describe.",
+            // Kafka's wording, which its tools print.
+            Self::HiddenTopic => {
+                "The group has described topic(s) that the client is not authorized to describe."
+            }
         })
     }
 }

@@ -1,4 +1,4 @@
-//! One group with all that is known of it, whichever protocol its members speak.
+//! The complete state of one group, whichever protocol its members use.
 
 use std::collections::BTreeSet;
 
@@ -15,18 +15,18 @@ use super::{
     LeaveGroup, Name, SyncGroup, Ticket, Topics,
 };
 
-/// What any group costs in memory.
+/// The fixed memory cost of a group.
 pub(super) const GROUP_BYTES: usize = 1024;
 
-/// A group with all that is known of it.
+/// The complete state of a group.
 #[derive(Debug)]
 pub struct Group {
-    /// Members of the classic protocol that assign among themselves; nobody while the coordinator assigns.
+    /// The classic protocol members, which assign partitions among themselves. Empty while the coordinator assigns.
     pub(super) membership: Membership,
-    /// The coordinator assigns, as for members of the consumer protocol. There may be some of the classic one among them.
+    /// Set while the coordinator assigns, as in the consumer protocol. May also include classic protocol members.
     pub(super) consumers: Option<Box<ConsumerGroup>>,
     pub offsets: Offsets,
-    /// The log holds something of it, or has held offsets: its end has to be written there before the group is forgotten.
+    /// The log has records of the group, or has had offsets of it, so tombstones must be written before the group is dropped.
     pub(super) is_logged: bool,
 }
 
@@ -40,34 +40,34 @@ impl Group {
         GROUP_BYTES + self.membership.bytes() + consumers + self.offsets.bytes()
     }
 
-    /// What one batch needs to write it down, or to forget it, at most.
+    /// Returns an upper bound on the size of a batch that logs or deletes the whole group.
     pub(super) fn logged_bytes(&self) -> usize {
         let consumers = self.consumers.as_ref().map_or(0, |consumers| consumers.logged_bytes());
         GROUP_BYTES + self.membership.bytes() + consumers + self.offsets.bytes()
     }
 
-    /// Whether nobody is there or about to come.
+    /// Returns whether the group has neither members nor pending ones.
     pub(super) fn is_deserted(&self) -> bool {
         self.membership.is_deserted() && self.consumers.as_ref().is_none_or(|consumers| consumers.is_empty())
     }
 
-    /// Whether it has no members.
+    /// Returns whether the group has no members.
     pub(super) fn is_empty(&self) -> bool {
         self.membership.is_empty() && self.consumers.as_ref().is_none_or(|consumers| consumers.is_empty())
     }
 
-    /// Whether nothing would be lost with it.
+    /// Returns whether the group can be dropped without losing any state.
     pub(super) fn is_void(&self) -> bool {
         let has_work = self.consumers.as_ref().is_some_and(|consumers| consumers.has_work());
         !self.is_logged && self.offsets.is_empty() && self.is_deserted() && !has_work
     }
 
-    /// Whether its members are consumers.
+    /// Returns whether the group's members are consumers.
     pub(super) fn has_consumers(&self) -> bool {
         self.consumers.is_some() || self.membership.has_consumers()
     }
 
-    /// The topics that members read, as far as they tell; none if one of them does not.
+    /// Returns the topics that the members subscribe to, or `None` if any member's subscription is unknown.
     pub(super) fn topics(&self) -> Option<BTreeSet<&str>> {
         match &self.consumers {
             Some(consumers) => consumers.topics(),
@@ -75,7 +75,7 @@ impl Group {
         }
     }
 
-    /// Whether members tell that they read a topic.
+    /// Returns whether the members are known to subscribe to a topic.
     pub(super) fn reads(&self, topic: &str) -> bool {
         match &self.consumers {
             Some(consumers) => consumers.reads(topic),
@@ -83,7 +83,7 @@ impl Group {
         }
     }
 
-    /// Others answer from now on: whoever waits for somebody else is told.
+    /// Fails the requests of members that wait for other members, because another coordinator takes over.
     pub(super) fn close(&mut self, cx: &mut Context<'_>) {
         self.membership.close(cx);
         if let Some(consumers) = &mut self.consumers {
@@ -91,7 +91,7 @@ impl Group {
         }
     }
 
-    /// Which offsets it may do without.
+    /// Returns the rule by which the group's offsets expire.
     pub(super) fn retention(&self) -> Retention {
         match &self.consumers {
             Some(consumers) if consumers.is_empty() => Retention::Since(consumers.since()),
@@ -119,7 +119,7 @@ impl Group {
         Ok(consumers.describe_in_full())
     }
 
-    /// Whether offsets of these partitions may be committed, all of them; none stands for one that is not there.
+    /// Checks that the caller may commit offsets for all of these partitions. `None` stands for a partition that does not exist.
     pub(super) fn check_commit(
         &mut self,
         cx: &mut Context<'_>,
@@ -132,7 +132,7 @@ impl Group {
         }
     }
 
-    /// A member of the classic protocol wants its assignment.
+    /// Handles a classic protocol member's request for its assignment.
     pub(super) fn sync(
         &mut self,
         cx: &mut Context<'_>,
@@ -149,7 +149,7 @@ impl Group {
         }
     }
 
-    /// A member of the classic protocol lives.
+    /// Handles a heartbeat of a classic protocol member.
     pub(super) fn heartbeat(&mut self, cx: &mut Context<'_>, from: &Caller) -> Result<(), GroupError> {
         match &mut self.consumers {
             Some(consumers) => consumers.hear_classic(cx, from),
@@ -164,7 +164,7 @@ impl Group {
         }
     }
 
-    /// The session of a member is over.
+    /// Handles the expiry of a member's session.
     pub(super) fn expire_session(&mut self, cx: &mut Context<'_>, member: &Name) {
         match &mut self.consumers {
             Some(consumers) => consumers.expire_session(cx, member),
@@ -172,8 +172,8 @@ impl Group {
         }
     }
 
-    /// A member of the consumer protocol takes part. From the first one on the coordinator assigns, also to members of the classic
-    /// protocol that are there; an error where they cannot do with that, or leave it no place.
+    /// Converts the group to the consumer protocol, if necessary, for a member of that protocol. The coordinator then also assigns for the
+    /// existing classic members. Returns an error if those cannot be converted or leave no place for the new member.
     pub(super) fn take_consumers(
         &mut self,
         cx: &mut Context<'_>,
@@ -195,23 +195,23 @@ impl Group {
         Ok(self.consumers.insert(consumers))
     }
 
-    /// The log holds this epoch of a group of the consumer protocol: where nobody is there, epochs go on from it.
+    /// Records that the log has this consumer protocol epoch for the group. If the group is empty, its epochs continue from there.
     pub(super) fn recall(&mut self, now: TimestampMs, name: &Name, epoch: i32) {
         self.is_logged = true;
         if self.consumers.is_none() && self.membership.is_deserted() {
             let mut consumers = ConsumerGroup::new(name.clone(), now, epoch);
-            // A generation of the classic protocol may be on its way behind this epoch.
+            // A classic protocol generation may be in flight after this epoch.
             consumers.forget_log();
             self.consumers = Some(Box::new(consumers));
         }
     }
 
-    /// Memory that a member of the consumer protocol holds; nothing if none has that id.
+    /// Returns the memory used by a consumer protocol member, or 0 if there is none with that id.
     pub(super) fn consumer_bytes(&self, member: &str) -> usize {
         self.consumers.as_ref().map_or(0, |consumers| consumers.bytes_of(member))
     }
 
-    /// Members of the classic protocol are among themselves again, and assign, where none of the other one is left.
+    /// Converts the group back to the classic protocol if no consumer protocol member is left.
     pub(super) fn take_classic(&mut self, cx: &mut Context<'_>, topics: &dyn Topics, name: &str) {
         if let Some(mut consumers) = self.consumers.take_if(|consumers| consumers.is_left()) {
             let generation = consumers.hand_over(cx, topics, self.membership.generation());
@@ -219,8 +219,8 @@ impl Group {
         }
     }
 
-    /// What has to be written, beside its offsets, for the log to hold nothing of it; as a group of the other protocol, too, of which the
-    /// log may have refused the end.
+    /// Returns the tombstones that remove the group, apart from its offsets, from the log. They cover both protocols, because the append of
+    /// earlier tombstones may have failed.
     pub(super) fn tombstones(&self, name: &Name) -> Vec<Record> {
         let mut records: Vec<Record> = match &self.consumers {
             Some(consumers) => consumers.tombstones().collect(),

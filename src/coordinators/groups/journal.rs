@@ -1,7 +1,7 @@
-//! What a coordinator writes into its log, and what follows when that is durable, or when it failed.
+//! Tracks the records that a coordinator appends to its log, and the actions to run when they are durable or have failed.
 //!
-//! Records gather until the log is given a batch of them. Whatever the log says and when, they take effect in the order in
-//! which they stand there.
+//! Records accumulate until they are handed to the log as a batch. Whatever the results and the order in which they arrive, records take
+//! effect in log order.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,93 +15,93 @@ use super::record::{Record, TOPIC_ID_HEADER};
 use super::retention::PendingChange;
 use super::{ConsumerHeard, Enrolment, FetchOffsets, GroupError, Joined, Name, Ticket};
 
-/// Numbers what a coordinator has given to its log.
+/// The sequence number of a coordinator's append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AppendNumber(pub u64);
 
 /// A batch for the coordinator's partition of `__consumer_offsets`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Append {
-    /// To be named when it is durable, or when it failed.
+    /// Identifies the append when its result is reported.
     pub number: AppendNumber,
     /// The batch, with offsets from 0.
     pub batch: Bytes,
-    /// Of one that belongs to a transaction: where its coordinator has said that the partition does.
+    /// For a transactional batch: the position at which the transaction coordinator added this partition to the transaction.
     pub enrolled: Option<CoordinatorPosition>,
 }
 
-/// Records gather up to this many bytes; more go into the next batch.
+/// Records accumulate up to this many bytes per batch; further ones go into the next batch.
 const GATHERED_BYTES: usize = 256 * 1024;
 
-/// What follows an append.
+/// The action to run when an append completes.
 #[derive(Debug)]
 pub(super) enum Then {
-    /// Nobody waits for it.
+    /// No request is waiting.
     Nothing,
-    /// Offsets are kept: results for each that was to be.
+    /// Respond to a commit, with a result for each offset.
     Commit(Ticket, Vec<Result<(), GroupError>>),
-    /// The same for offsets to be forgotten.
+    /// Respond to a deletion of offsets, with a result for each partition.
     DeleteOffsets(Ticket, Vec<Result<(), GroupError>>),
-    /// A transaction has ended.
+    /// Apply the end of a transaction.
     EndTransaction(Ticket, Marker),
-    /// A group is gone.
+    /// Respond to the deletion of a group.
     Delete(Ticket),
-    /// What topics have gone through counts for offsets that somebody asks for.
+    /// Respond to an offset fetch, once topic changes have been applied to the offsets.
     Fetch(Ticket, FetchOffsets),
-    /// A generation has its assignments. Its leader tells it from one of the same number, in a group of the same name that was there
-    /// before.
+    /// Hand out a generation's assignments. The leader's id distinguishes the generation from one with the same number in an earlier group
+    /// of the same name.
     Assign { group: Name, generation: (i32, Option<Name>), assignments: BTreeMap<Name, Bytes> },
-    /// A static member goes on under another id.
+    /// Let a static member continue under a new id.
     Replace { group: Name, replaced: Replaced },
-    /// A member of the consumer protocol has been heard. Counts if all was stored that was on its way.
+    /// Respond to a consumer protocol heartbeat. Succeeds only if all appends that were in flight have been stored.
     Heard(Ticket, ConsumerHeard, Refusals),
-    /// The same for one of the classic protocol that has joined where the coordinator assigns.
+    /// Like `Heard`, for a classic protocol member that has joined a group in which the coordinator assigns.
     Joined(Ticket, Joined, Refusals),
-    /// The same for members of the consumer protocol that were removed: a result for each.
+    /// Like `Heard`, for the removal of consumer protocol members, with a result for each.
     Removed(Ticket, Vec<Result<(), GroupError>>, Refusals),
-    /// A topic has changed; if this fails it is to be written down later.
+    /// Complete a topic change. If the append fails, the change is logged again later.
     Topic(PendingChange),
-    /// What members are told of an offset stands behind whatever else the log may have of it; if not, it is to be written down later.
+    /// Complete the rewrite of an uncertain offset, which supersedes any other value in the log. If the append fails, it is retried later.
     Restated(OffsetPlace),
 }
 
-/// How many batches the log had not taken when something was put behind all that was on its way.
+/// The number of failed appends at the time when an action was queued behind all appends in flight.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Refusals(u64);
 
-/// A static member that came back.
+/// A static member that has rejoined.
 #[derive(Debug)]
 pub(super) struct Replaced {
-    /// Its new id.
+    /// The member's new id.
     pub(super) member: Name,
-    /// Who led before.
+    /// The previous leader.
     pub(super) leader_before: Option<Name>,
-    /// Whether it understands that it leads and has nothing to assign.
+    /// Whether the member supports being the leader without computing an assignment.
     pub(super) can_skip_assignment: bool,
 }
 
-/// An append whose outcome is known, or a part of it.
+/// A completed append, or a part of one.
 #[derive(Debug)]
 pub(super) struct Settled {
     pub(super) records: Vec<Record>,
-    /// To which transaction they belong, if to any.
+    /// The transaction that the records belong to, if any.
     pub(super) transaction: Option<Enrolment>,
-    /// Comes with the last part.
+    /// The actions to run. Only the last part has any.
     pub(super) then: Vec<Then>,
     pub(super) result: Result<(), GroupError>,
-    /// Whether the log may have the records though that is an error.
+    /// Whether the log may have the records even though `result` is an error.
     pub(super) may_be_stored: bool,
 }
 
-/// Records that are written down together.
+/// Records that are appended together.
 #[derive(Debug, Default)]
 pub(super) struct Entry {
     records: Vec<Record>,
-    /// Their keys and values.
+    /// The encoded keys and values of the records.
     encoded: Vec<(Vec<u8>, Option<Vec<u8>>)>,
-    /// What they take in a batch at most.
+    /// An upper bound on the records' size in a batch.
     bytes: usize,
-    /// The transaction that they belong to, if any.
+    /// The transaction that the records belong to, if any.
     pub(super) transaction: Option<Enrolment>,
 }
 
@@ -149,27 +149,27 @@ struct InFlight {
     may_be_stored: bool,
 }
 
-/// All that is on its way into the log.
+/// All records that are queued or in flight to the log.
 #[derive(Debug, Default)]
 pub(super) struct Journal {
     refused: VecDeque<Then>,
     gathering: VecDeque<Gathering>,
     in_flight: VecDeque<InFlight>,
-    /// A part of the oldest append has taken effect.
+    /// The oldest append has been applied only in part.
     is_settling: bool,
-    /// How many records of a group are on their way.
+    /// The number of queued or in-flight records of each group.
     coming: BTreeMap<Name, usize>,
     next: u64,
     refusals: Refusals,
 }
 
 impl Journal {
-    /// Writes records down, all or none of them. Fails like an append if they are more than one batch holds.
+    /// Queues records to be appended atomically. Fails like an append if they do not fit into one batch.
     pub(super) fn push(&mut self, at: TimestampMs, records: Vec<Record>, then: Then) {
         self.push_entry(at, records.into_iter().collect(), then);
     }
 
-    /// The same.
+    /// Like `push`, for records that are already encoded.
     pub(super) fn push_entry(&mut self, at: TimestampMs, entry: Entry, then: Then) {
         let Entry { records, encoded, bytes, transaction } = entry;
         if bytes > BATCH_BYTES_MAX - BATCH_OVERHEAD_BYTES {
@@ -206,7 +206,7 @@ impl Journal {
         last.then.push(then);
     }
 
-    /// Something follows when all that is on its way is settled. Gives it back if nothing is.
+    /// Queues `then` to run once all appends in flight have completed. Returns it if there are none.
     pub(super) fn push_behind(&mut self, then: Then) -> Option<Then> {
         let gathering = self.gathering.back_mut().map(|last| &mut last.then);
         let last = gathering.or(self.in_flight.back_mut().map(|last| &mut last.then));
@@ -217,17 +217,17 @@ impl Journal {
         None
     }
 
-    /// For whatever is put behind all that is on its way now.
+    /// Returns the number of failed appends so far, to save with an action that is queued behind all appends in flight.
     pub(super) fn refusals(&self) -> Refusals {
         self.refusals
     }
 
-    /// Whether all was stored that was on its way then. Asked when it is settled.
+    /// Checks that no append has failed since `then` was taken. Call this once those appends have completed.
     pub(super) fn check_since(&self, then: Refusals) -> Result<(), GroupError> {
         if then == self.refusals { Ok(()) } else { Err(GroupError::Unavailable) }
     }
 
-    /// The next batch for the log.
+    /// Returns the next batch to append to the log.
     pub(super) fn poll_append(&mut self) -> Option<Append> {
         let Gathering { builder, transaction, records, then } = self.gathering.pop_front()?;
         let batch = builder.finish().expect("a batch has records, and far less than 2 GiB");
@@ -245,12 +245,12 @@ impl Journal {
         Some(Append { number, batch, enrolled: transaction.map(|it| it.enrolled) })
     }
 
-    /// A batch is durable, or cannot be.
+    /// Records that a batch is durable or has failed.
     pub(super) fn handle_appended(&mut self, number: AppendNumber, result: Result<(), GroupError>) {
         self.in_flight(number).result = Some(result);
     }
 
-    /// Nobody waits for a batch any longer, and it may become durable all the same.
+    /// Records that an append has timed out. The batch may still become durable.
     pub(super) fn handle_timed_out(&mut self, number: AppendNumber) {
         let append = self.in_flight(number);
         (append.result, append.may_be_stored) = (Some(Err(GroupError::Unavailable)), true);
@@ -261,12 +261,12 @@ impl Journal {
         waiting.find(|append| append.number == number).expect("only what was given out comes back")
     }
 
-    /// Whether there is a further part of an append to go on with: nobody is to see what its group is like in between.
+    /// Returns whether an append has been applied only in part. Its groups must not be observed in that state.
     pub(super) fn is_settling(&self) -> bool {
         self.is_settling
     }
 
-    /// The oldest append whose outcome is known, once those before it are settled; the next part of it if it has more than so many records.
+    /// Returns the oldest append if it has completed. One with more than `records_max` records is returned in parts.
     pub(super) fn poll_settled(&mut self, records_max: usize) -> Option<Settled> {
         if let Some(then) = self.refused.pop_front() {
             return Some(Settled {
@@ -298,37 +298,37 @@ impl Journal {
         Some(Settled { records, transaction, then, result, may_be_stored })
     }
 
-    /// How many records are on their way.
+    /// Returns the number of queued or in-flight records.
     pub(super) fn unsettled_count(&self) -> usize {
         let gathering = self.gathering.iter().map(|gathering| gathering.records.len());
         self.in_flight.iter().map(|append| append.records.len()).chain(gathering).sum()
     }
 
-    /// Whether anything of a group is on its way.
+    /// Returns whether a group has any queued or in-flight records.
     pub(super) fn has_any_of(&self, group: &str) -> bool {
         self.coming.contains_key(group)
     }
 
-    /// What is not settled yet of a group.
+    /// Returns a group's records that have not been applied yet.
     pub(super) fn unsettled_of(&self, group: &str) -> impl Iterator<Item = &Record> {
         let unsettled = self.has_any_of(group).then(|| self.unsettled());
         unsettled.into_iter().flatten().filter(move |record| &**record.group() == group)
     }
 
-    /// What is not settled yet.
+    /// Returns all records that have not been applied yet.
     pub(super) fn unsettled(&self) -> impl Iterator<Item = &Record> {
         let gathering = self.gathering.iter().flat_map(|gathering| &gathering.records);
         self.in_flight.iter().flat_map(|append| &append.records).chain(gathering)
     }
 
-    /// The part of that which belongs to transactions.
+    /// Returns the transactional records that have not been applied yet.
     pub(super) fn unsettled_in_transactions(&self) -> impl Iterator<Item = &Record> {
         let gathering = self.gathering.iter().filter(|gathering| gathering.transaction.is_some());
         let in_flight = self.in_flight.iter().filter(|append| append.transaction.is_some());
         in_flight.flat_map(|append| &append.records).chain(gathering.flat_map(|gathering| &gathering.records))
     }
 
-    /// Gives up what has not been settled: nobody will hear of it.
+    /// Abandons all unapplied appends, whose results will never be handled, and returns their actions.
     pub(super) fn abandon(&mut self) -> Vec<Then> {
         self.coming.clear();
         self.is_settling = false;
@@ -338,10 +338,10 @@ impl Journal {
     }
 }
 
-/// A batch's header, and what the lengths in it may add.
+/// The size of a batch header, plus a margin for its length fields.
 const BATCH_OVERHEAD_BYTES: usize = 1024;
 
-/// The most that a record takes in a batch: key and value, their lengths, its other fields, and a topic's id.
+/// Returns an upper bound on a record's size in a batch: key, value, their lengths, the other fields and a topic id.
 fn record_bytes(key: &[u8], value: Option<&[u8]>) -> usize {
     key.len() + value.map_or(0, <[u8]>::len) + 64
 }

@@ -1,4 +1,4 @@
-//! A coordinator's groups, rebuilt from its partition of `__consumer_offsets`.
+//! Rebuilds a coordinator's groups from its partition of `__consumer_offsets`.
 
 use std::collections::BTreeMap;
 
@@ -13,16 +13,16 @@ use super::pending::Pending;
 use super::record::{ConsumerRecord, Generation, Record};
 use super::{BATCH_BYTES_MAX, Coordinator, Name, Topics};
 
-/// Records that a coordinator has passed over.
+/// Counts of the records that were skipped during loading.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Passed {
-    /// Of kinds that this version does not know.
+    /// Records of kinds that this version does not know.
     pub unknown: u64,
-    /// Of known kinds, which cannot be read.
+    /// Records of known kinds that could not be decoded.
     pub unreadable: u64,
 }
 
-/// The groups that the records read so far make up.
+/// The groups built from the records read so far.
 #[derive(Debug, Default)]
 pub struct Loading {
     groups: BTreeMap<Name, Loaded>,
@@ -38,18 +38,18 @@ struct Loaded {
 }
 
 impl Loading {
-    /// The next batch of the partition.
+    /// Applies the next batch of the partition.
     ///
     /// # Errors
-    /// When it is no batch: then what follows is not to be trusted either.
+    /// Returns an error if the batch is invalid. Later batches cannot be trusted either.
     pub fn handle_batch(&mut self, batch: &[u8]) -> Result<(), BatchError> {
         self.handle_records(batch, 0, usize::MAX).map(drop)
     }
 
-    /// The same with some of its records: at most so many from `from` on. Gives how many of all that makes, if there may be more.
+    /// Applies at most `records_max` records of a batch, starting at index `from`. Returns the index to continue from if there may be more.
     ///
     /// # Errors
-    /// As there.
+    /// Returns an error if the batch is invalid. Later batches cannot be trusted either.
     pub fn handle_records(
         &mut self,
         batch: &[u8],
@@ -63,7 +63,7 @@ impl Loading {
             return Ok(None);
         }
         let producer = reader.header().is_transactional().then_some(reader.header().producer);
-        // Compressed ones would be unpacked each time.
+        // Apply a compressed batch in one call, or it would be decompressed repeatedly.
         let is_compressed = reader.header().codec()? != Codec::None;
         let records_max = if is_compressed { usize::MAX } else { records_max };
         let mut taken = 0;
@@ -85,13 +85,13 @@ impl Loading {
         Ok((taken == records_max).then_some(from + taken))
     }
 
-    /// What was passed over.
+    /// Returns the counts of skipped records.
     pub fn passed(&self) -> Passed {
         self.passed
     }
 
-    /// All is read: gives the next group to the coordinator that is to begin. Members have their session timeouts from now on to be heard
-    /// of. `topics` as for [`Coordinator::handle`]. Whether there was one.
+    /// After all batches are read, moves the next group into the new coordinator. Its members' session timeouts start now. `topics` is as
+    /// for [`Coordinator::handle`]. Returns whether there was a group.
     pub fn restore_next(&mut self, now: Now, coordinator: &mut Coordinator, topics: &dyn Topics) -> bool {
         let Some((name, loaded)) = self.groups.pop_first() else {
             coordinator.pending = core::mem::take(&mut self.pending);
@@ -101,7 +101,7 @@ impl Loading {
         true
     }
 
-    /// The same with all of them. `seed` as for [`Coordinator::new`].
+    /// Restores all groups into a new coordinator. `seed` is as for [`Coordinator::new`].
     #[cfg(test)]
     pub(super) fn finish(
         mut self,
@@ -125,8 +125,8 @@ impl Loading {
             }
             Record::Group { group: name, generation } => {
                 let group = self.groups.entry(name.clone()).or_default();
-                // A group has one kind at a time: the log may have refused the end of the other. Behind the end of a generation all is
-                // written that the consumer protocol has in its place.
+                // A group has one protocol at a time, but the append of the other protocol's tombstones may have failed. After a
+                // generation's tombstone, the complete consumer protocol state is written.
                 group.consumers = ConsumerRecords::default();
                 group.generation = generation;
                 let is_void = group.is_void();
@@ -134,8 +134,8 @@ impl Loading {
             }
             Record::Consumer { group: name, record } => {
                 let group = self.groups.entry(name.clone()).or_default();
-                // The end of a generation without members may be missing. One with members goes on without it: these are parts, of which
-                // the log has refused others.
+                // The tombstone of an empty generation may be missing. A generation with members stays in effect without one: these records
+                // are then fragments of a conversion whose other appends failed.
                 let is_left =
                     group.generation.as_ref().is_some_and(|generation| generation.members.is_empty());
                 if is_left && matches!(record, ConsumerRecord::Epoch(Some(_))) {

@@ -1,24 +1,24 @@
-//! Ids for members that have none yet.
+//! Generates ids for new members.
 
 use super::Name;
 
-/// How much of a client's own name goes into its id, in bytes.
+/// The maximum length of the client id within a member id, in bytes.
 const CLIENT_BYTES_MAX: usize = 255;
 
-/// Makes ids that follow from a seed.
+/// Generates member ids deterministically from a seed.
 #[derive(Debug)]
 pub struct MemberIds {
     state: u64,
 }
 
 impl MemberIds {
-    /// No two coordinators may have the same seed. Those of one shard are as far apart as the states of one sequence are:
-    /// mixed, they begin sequences that have nothing in common.
+    /// Creates a generator. The seed must be unique among coordinators. The seeds on one shard are spaced like consecutive states of one
+    /// sequence, so they are mixed to start unrelated sequences.
     pub fn new(seed: u64) -> Self {
         Self { state: mix(seed) }
     }
 
-    /// `client`, so that people find it again, and a random UUID as far as the seed is random.
+    /// Returns a new id: `client`, so that users can recognize it, followed by a UUID that is as random as the seed.
     pub fn make(&mut self, client: &str) -> Name {
         let client = &client[..client.floor_char_boundary(CLIENT_BYTES_MAX)];
         let random = u128::from(self.draw()) << 64 | u128::from(self.draw());
@@ -33,7 +33,7 @@ impl MemberIds {
     }
 }
 
-/// From one state to the next. A shard draws the seeds of its coordinators with the same step.
+/// The increment from one state to the next. A shard uses the same increment to derive its coordinators' seeds.
 pub const SEED_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 
 const fn mix(state: u64) -> u64 {

@@ -1,4 +1,4 @@
-//! Members of groups come, speak and go, whichever protocol they speak.
+//! Handles joins, heartbeats and departures of members, for both protocols.
 
 use ringmain_shard::time::Now;
 
@@ -45,7 +45,7 @@ impl Coordinator {
         self.hear(now, beat, topics, Waiter::Heartbeat(ticket))
     }
 
-    /// A member says something to a coordinator that assigns.
+    /// Handles a heartbeat for a group in which the coordinator assigns.
     fn hear(
         &mut self,
         now: Now,
@@ -61,7 +61,7 @@ impl Coordinator {
         }
         let known = group.map_or(0, |group| group.consumer_bytes(&beat.member));
         let growth = heartbeat_bytes(&beat).saturating_sub(known);
-        // Who is in may always stay and come back, from another address, too; but not read ever more topics.
+        // An existing member may always stay or rejoin, even from another address, but may not keep growing its subscription.
         let is_growing = if known > 0 { beat.epoch >= 0 && growth > GROUP_BYTES } else { beat.epoch == 0 };
         let held = group.map_or(GROUP_BYTES, Group::logged_bytes);
         if is_growing && (growth + GROUP_BYTES > self.room_bytes || held + growth > GROUP_BYTES_MAX) {
@@ -69,7 +69,7 @@ impl Coordinator {
         }
         let heard = self.with_any_group(now, &name, |group, cx| {
             if group.consumers.is_none() && beat.epoch != 0 {
-                // Members of the classic protocol have gone on without it. It can join them.
+                // The classic protocol members have continued without this member. It can rejoin them.
                 return Err(GroupError::UnknownMember);
             }
             group.take_consumers(cx, topics, &beat)?.heartbeat(cx, topics, beat, waiter)
@@ -99,7 +99,7 @@ impl Coordinator {
             return Err(GroupError::UnknownMember);
         }
         let bytes = join_bytes(instance.as_deref(), client_id, client_host, protocols) + group.len();
-        // Who is in may always come back: a group that could not rebalance would stand still.
+        // An existing member may always rejoin, because a group that could not rebalance would stall.
         if member.is_empty() && bytes + GROUP_BYTES > self.room_bytes {
             Err(GroupError::Full)
         } else {
@@ -118,7 +118,7 @@ impl Coordinator {
             let refusals = self.out.journal.refusals();
             self.follow_all(now, Then::Removed(ticket, results, refusals));
         } else {
-            // In the classic protocol, whoever the log still knows is gone after its session timeout.
+            // In the classic protocol nothing is logged: a member that is still in the log expires after its session timeout.
             self.answer(ticket, Answer::Leave(Ok(results)));
         }
     }

@@ -1,15 +1,15 @@
-//! Consumer groups: who reads which partitions, and how far they are. Logic without IO.
+//! Consumer groups: partition assignment and committed offsets. Logic without IO.
 //!
 //! Must never import: sockets, files, clocks, randomness, threads, or the messages of any protocol.
 //!
-//! A [`Coordinator`] answers for the groups of one partition of the topic `__consumer_offsets` and lives where that
-//! partition is led. What it promises stands there before it says so: it hands out an [`Append`] and answers when it is
-//! told that this is durable. [`Loading`] makes a coordinator of what the partition holds.
+//! A [`Coordinator`] manages the groups of one partition of the topic `__consumer_offsets` and runs on that partition's leader. It stores
+//! state there before acknowledging it: it emits an [`Append`] and responds once that is reported durable. [`Loading`] rebuilds a
+//! coordinator from the partition's records.
 //!
-//! Reading order: `request` (what is asked and answered), `coordinator`, `members` (who comes, speaks and goes), `group`, `membership`
-//! (the classic protocol), `consumer` (the one in which the coordinator assigns), `offsets`, `commits`, `pending` (those of transactions),
-//! `journal` (what is on its way into the log), `record` (how it stands there), `settled` (what follows), `work` (what is done in pieces),
-//! `host` (a shard and its coordinators).
+//! Reading order: `request` (requests and responses), `coordinator`, `members` (joins, heartbeats and departures), `group`, `membership`
+//! (the classic protocol), `consumer` (the protocol in which the coordinator assigns), `offsets`, `commits`, `pending` (offsets in
+//! transactions), `journal` (appends in flight), `record` (the record format), `settled` (what happens after an append), `work`
+//! (incremental work), `host` (a shard and its coordinators).
 
 mod allowance;
 mod commits;
@@ -58,16 +58,16 @@ pub use topics::{TopicChange, TopicShape, Topics};
 /// The name of a group, or the id of a member.
 pub type Name = Arc<str>;
 
-/// Most that one group may take of the log, in bytes: its members, and what it has committed. One batch holds all of it.
+/// The maximum logged size of one group in bytes, counting its members and committed offsets. All of it fits into one batch.
 pub const GROUP_BYTES_MAX: usize = 12 * 1024 * 1024;
 
 const _: () =
     assert!(GROUP_BYTES_MAX < BATCH_BYTES_MAX, "a group is written down, and forgotten, in one batch");
 
-/// Which of the topic's `partitions` keeps a group, as Kafka has it: by the hash of a Java string.
+/// Returns which of the offsets topic's `partitions` stores a group. As in Kafka, it is derived from the Java hash code of the name.
 ///
 /// # Panics
-/// When `partitions` is 0.
+/// Panics if `partitions` is 0.
 pub fn partition_of(group: &str, partitions: u32) -> u32 {
     let hash = |hash: i32, unit: u16| hash.wrapping_mul(31).wrapping_add(i32::from(unit));
     let hash = group.encode_utf16().fold(0, hash);

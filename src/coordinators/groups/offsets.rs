@@ -7,10 +7,10 @@ use ringmain_wire::ids::{PartitionIndex, TimestampMs, TopicId};
 
 use super::{CommitOffset, Committed, FetchOffsets, Name, TopicOffsets};
 
-/// What an offset costs in memory besides its text; more than it takes in the log.
+/// The memory cost of an offset, excluding its strings. This exceeds its size in the log.
 const OFFSET_BYTES: usize = 96;
 
-/// Committed offsets by topic and partition: only what the log holds durably.
+/// Committed offsets by topic and partition. Contains only what is durable in the log.
 #[derive(Debug, Default)]
 pub struct Offsets {
     topics: BTreeMap<String, BTreeMap<PartitionIndex, Committed>>,
@@ -22,7 +22,7 @@ impl Offsets {
         self.topics.is_empty()
     }
 
-    /// Memory that they hold. What the log needs to forget them all is no more than that.
+    /// Returns the memory used by the offsets, which is also an upper bound on the size of their tombstones.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -31,34 +31,34 @@ impl Offsets {
         self.topics.get(topic)?.get(&partition)
     }
 
-    /// How many there are of one topic.
+    /// Returns the number of offsets for one topic.
     pub(super) fn count_of(&self, topic: &str) -> usize {
         self.topics.get(topic).map_or(0, BTreeMap::len)
     }
 
-    /// So many there are at most.
+    /// Returns an upper bound on the number of offsets.
     pub(super) fn count_max(&self) -> usize {
         self.bytes / OFFSET_BYTES
     }
 
-    /// All of them.
+    /// Iterates over all offsets.
     pub fn iter(&self) -> impl Iterator<Item = (&str, PartitionIndex, &Committed)> {
         self.topics.iter().flat_map(|(topic, partitions)| {
             partitions.iter().map(move |(&partition, committed)| (topic.as_str(), partition, committed))
         })
     }
 
-    /// The topics that there are any of.
+    /// Returns the topics that have offsets.
     pub(super) fn topics(&self) -> impl Iterator<Item = &String> {
         self.topics.keys()
     }
 
-    /// The partitions of one topic.
+    /// Returns the partitions of one topic that have offsets.
     pub(super) fn of_topic(&self, topic: &str) -> impl Iterator<Item = PartitionIndex> {
         self.topics.get(topic).into_iter().flat_map(|partitions| partitions.keys().copied())
     }
 
-    /// Keeps an offset of `group`, or forgets it. Gives the topic if it is the first one of that, or was the last.
+    /// Sets or removes an offset of `group`. Returns the topic if this added its first offset or removed its last.
     pub(super) fn set(
         &mut self,
         group: &Name,
@@ -91,14 +91,14 @@ impl Offsets {
         }
     }
 
-    /// Memory that an offset would take beyond what is held.
+    /// Returns the additional memory that committing `offset` would need.
     pub(super) fn growth(&self, group: &str, offset: &CommitOffset) -> usize {
         let before = self.get(&offset.topic, offset.partition);
         let held = before.map_or(0, |before| cost(group, &offset.topic, &before.metadata));
         cost(group, &offset.topic, &offset.metadata).saturating_sub(held)
     }
 
-    /// Answers a request, by topic as asked, or with all there is.
+    /// Returns the requested offsets by topic, or all offsets if the request names no topics.
     pub(super) fn fetch(&self, request: &FetchOffsets) -> Vec<TopicOffsets> {
         match &request.topics {
             Some(topics) => {
@@ -134,20 +134,20 @@ fn cost(group: &str, topic: &str, metadata: &str) -> usize {
     OFFSET_BYTES + group.len() + topic.len() + metadata.len()
 }
 
-/// Which offsets a group no longer needs.
+/// The rule by which a group's offsets expire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Retention {
-    /// Those committed so long ago.
+    /// An offset expires one retention period after its commit.
     SinceCommit,
-    /// Those committed so long ago, once nobody has been there since then for so long.
+    /// An offset expires one retention period after its commit or after the group became empty at this time, whichever is later.
     Since(TimestampMs),
-    /// None for now: members may come back to them.
+    /// No offset expires for now, because members may return.
     Keep,
 }
 
 impl Committed {
-    /// Whether it is of the topic `id`, which is gone. Where it does not say of which one it is, the time of the commit tells: what came
-    /// after `upto` is of another topic of that name.
+    /// Returns whether this offset belongs to the deleted topic `id`. If the offset has no topic id, the commit time decides: a commit
+    /// after `upto` belongs to a newer topic of the same name.
     pub(super) fn is_of(&self, id: Option<TopicId>, upto: TimestampMs) -> bool {
         match self.topic_id {
             Some(of) => id == Some(of),
@@ -155,7 +155,7 @@ impl Committed {
         }
     }
 
-    /// Whether it may be forgotten after `retention_ms`.
+    /// Returns whether the offset has expired, given a retention period of `retention_ms`.
     pub(super) fn is_expired(&self, now: TimestampMs, rule: Retention, retention_ms: i64) -> bool {
         let since = match rule {
             Retention::Keep => return false,

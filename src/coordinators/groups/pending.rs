@@ -1,7 +1,7 @@
-//! Offsets that count if a transaction is committed.
+//! Transactional offsets, which take effect only if their transaction commits.
 //!
-//! Of two offsets for one partition, the one counts whose record stands later in the log, wherever the marker does: compaction keeps that
-//! one, too. So the coordinator writes nothing of its own accord about a partition that has such an offset.
+//! Of two offsets for one partition, the one whose record is later in the log wins, regardless of the marker's position, because compaction
+//! also keeps that one. So the coordinator never writes on its own initiative for a partition that has such an offset.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,10 +14,10 @@ use super::doubts::OffsetPlace;
 use super::record::Record;
 use super::{Committed, Enrolment, Name, TopicOffsets};
 
-/// Offsets that the log has, of transactions that it has no marker for.
+/// Logged offsets of transactions that have no marker in the log yet.
 #[derive(Debug, Default)]
 pub(super) struct Pending {
-    /// In the order of the log.
+    /// The pending values of each offset, in log order.
     places: BTreeMap<OffsetPlace, Vec<(ProducerId, Committed)>>,
     producers: BTreeMap<ProducerId, OfProducer>,
     bytes: usize,
@@ -27,15 +27,16 @@ pub(super) struct Pending {
 struct OfProducer {
     places: BTreeSet<OffsetPlace>,
     bytes: usize,
-    /// Where its coordinator has said that they belong to its transaction; unknown of what was there before this one began.
+    /// The position at which the transaction coordinator added these offsets to the transaction. Unknown for offsets from before this
+    /// coordinator started.
     enrolled: Option<CoordinatorPosition>,
 }
 
-/// What one of them costs in memory besides its text.
+/// The memory cost of a pending offset, excluding its strings.
 const OFFSET_BYTES: usize = 320;
 
 impl Pending {
-    /// The next record of the log; of the transaction of a producer, or of none.
+    /// Records the next record of the log. `producer` is set if the record is transactional.
     pub(super) fn note(&mut self, producer: Option<ProducerId>, record: &Record) {
         if producer.is_none() && self.places.is_empty() {
             return;
@@ -56,7 +57,7 @@ impl Pending {
         waiting.push((producer, committed));
     }
 
-    /// The transaction of a producer ends. Gives the offsets that count from now on.
+    /// Ends a producer's transaction and returns the offsets that now take effect.
     pub(super) fn end(&mut self, producer: ProducerId, commits: bool) -> Vec<Record> {
         let OfProducer { places, bytes, .. } = self.producers.remove(&producer).unwrap_or_default();
         self.bytes -= bytes;
@@ -74,12 +75,12 @@ impl Pending {
         places.into_iter().filter_map(ended).collect()
     }
 
-    /// Those of a producer that were noted last were committed on that word.
+    /// Records the enrolment under which a producer's latest offsets were committed.
     pub(super) fn note_enrolled(&mut self, Enrolment { holder, enrolled }: Enrolment) {
         self.producers.entry(holder.producer).and_modify(|it| it.enrolled = Some(enrolled));
     }
 
-    /// Memory that they hold.
+    /// Returns the memory used by the pending offsets.
     pub(super) const fn bytes(&self) -> usize {
         self.bytes
     }
@@ -88,36 +89,36 @@ impl Pending {
         self.places.contains_key(place)
     }
 
-    /// Those of a group.
+    /// Returns the keys of a group's pending offsets.
     pub(super) fn of(&self, group: &Name) -> impl Iterator<Item = &OffsetPlace> {
         let first = (group.clone(), String::new(), PartitionIndex(0));
         self.places.range(first..).map(|(place, _)| place).take_while(move |(of, ..)| of == group)
     }
 
-    /// The last one for each partition of a group, with its topic.
+    /// Returns the latest pending offset for each partition of a group, with its topic.
     pub(super) fn last_of(&self, group: &Name) -> impl Iterator<Item = (&str, &Committed)> {
         self.of(group).filter_map(|place| Some((place.1.as_str(), &self.places.get(place)?.last()?.1)))
     }
 
-    /// The last one for each partition.
+    /// Returns the latest pending offset for each group and partition.
     pub(super) fn last(&self) -> impl Iterator<Item = (&OffsetPlace, &Committed)> {
         self.places.iter().filter_map(|(place, waiting)| Some((place, &waiting.last()?.1)))
     }
 }
 
 impl Coordinator {
-    /// The marker of a producer is committed, and all that stands before it has taken effect.
+    /// Applies a producer's marker, which is committed. All records before it have taken effect.
     pub(super) fn end_transaction(&mut self, now: Now, marker: &Marker) {
         let enrolled = self.pending.producers.get(&marker.producer).and_then(|it| it.enrolled);
         if marker.position().is_some_and(|decided| Some(decided) < enrolled) {
-            // It has come once more, and these are of the next transaction.
+            // This is a duplicate marker, and the pending offsets belong to the next transaction.
             return;
         }
         let records = self.pending.end(marker.producer, marker.commits);
         self.apply_all(now, records);
     }
 
-    /// Says of which of these offsets of a group a transaction may yet commit others: whoever went on from them would read records twice.
+    /// Marks those of a group's offsets that a transaction may still overwrite. A consumer that resumed from them would read records twice.
     pub(super) fn note_unstable(&self, group: &str, topics: &mut [TopicOffsets]) {
         let group = Name::from(group);
         let coming = self.out.journal.unsettled_in_transactions().filter(|record| *record.group() == group);

@@ -1,6 +1,6 @@
-//! What a coordinator is asked and what it answers, in terms of no protocol.
+//! The requests and responses of a coordinator, independent of any protocol.
 //!
-//! Names and bytes own their memory: what a request keeps must not hold on to the frame that it came in.
+//! Names and bytes own their memory, so that a stored request does not keep its frame alive.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -14,52 +14,52 @@ use super::commits::OFFSETS_AT_ONCE;
 use super::membership::{MemberStep, Rebalance};
 use super::{ConsumerGroupDescription, GroupError, GroupState, GroupType, Name};
 
-/// Names whoever waits for an answer; chosen by who asks.
+/// Identifies a request that is waiting for its response. Chosen by the caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
-/// Something to ask of the coordinator of a group.
+/// A request to the coordinator of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
     /// Become a member, or take part in a rebalance.
     Join(JoinGroup),
-    /// Get an assignment; the leader brings all of them.
+    /// Get an assignment. The leader supplies the assignments of all members.
     Sync(SyncGroup),
-    /// Tell that a member lives.
+    /// Keep a member's session alive.
     Heartbeat(Caller),
-    /// Members go.
+    /// Remove members.
     Leave(LeaveGroup),
-    /// Keep offsets.
+    /// Commit offsets.
     Commit(CommitOffsets),
-    /// The same if a transaction is committed. Answered like that.
+    /// Commit offsets that take effect if a transaction commits. Gets the same response as `Commit`.
     CommitInTransaction(Enrolment, CommitOffsets),
-    /// The marker of a producer is committed in the coordinator's partition.
+    /// Apply a producer's marker, which is committed in the coordinator's partition.
     EndTransaction(Marker),
 
-    /// Tell the offsets that were kept.
+    /// Fetch committed offsets.
     FetchOffsets(FetchOffsets),
-    /// Forget offsets of topics that no member reads.
+    /// Delete offsets of topics that no member subscribes to.
     DeleteOffsets(DeleteOffsets),
-    /// A member of the consumer protocol says something.
+    /// A heartbeat of a consumer protocol member.
     ConsumerHeartbeat(ConsumerHeartbeat),
-    /// Tell all about a group.
+    /// Describe a group.
     Describe(String),
-    /// The same for a group of the consumer protocol, in its own terms.
+    /// Describe a consumer protocol group in that protocol's terms.
     DescribeConsumers(String),
-    /// Tell groups by name.
+    /// List groups in name order.
     List(ListGroups),
-    /// Forget a group without members, and its offsets.
+    /// Delete a group without members, including its offsets.
     Delete(String),
 }
 
-/// Answers to requests, each under the name of its own.
+/// The responses. Each variant responds to the request of the same name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each answers the request of its name")]
 pub enum Answer {
     Join(Result<Joined, GroupError>),
     Sync(Result<Synced, GroupError>),
     Heartbeat(Result<(), GroupError>),
-    /// A result for each member that was to go, in the order of the request.
+    /// A result for each leaving member, in the order of the request.
     Leave(Result<Vec<Result<(), GroupError>>, GroupError>),
     /// A result for each offset, in the order of the request.
     Commit(Result<Vec<Result<(), GroupError>>, GroupError>),
@@ -75,7 +75,7 @@ pub enum Answer {
 }
 
 impl Request {
-    /// The group that it is about; none if about all.
+    /// Returns the group that the request is about, or `None` if it is not about a single group.
     pub fn group(&self) -> Option<&str> {
         Some(match self {
             Self::Join(join) => &join.group,
@@ -91,12 +91,12 @@ impl Request {
         })
     }
 
-    /// Whether it asks for offsets that somebody goes on from.
+    /// Returns whether the request fetches offsets that a consumer will resume from.
     pub const fn wants_stable(&self) -> bool {
         matches!(self, Self::FetchOffsets(FetchOffsets { wants_stable: true, .. }))
     }
 
-    /// How much it takes to answer, in steps of about a microsecond.
+    /// Returns the estimated cost of handling the request, in steps of about a microsecond.
     pub fn steps(&self) -> usize {
         match self {
             Self::Commit(commit) | Self::CommitInTransaction(_, commit) => {
@@ -114,7 +114,7 @@ impl Request {
         }
     }
 
-    /// Whether a group may come into being by it.
+    /// Returns whether the request may create a group.
     pub fn begins_group(&self) -> bool {
         match self {
             Self::Join(_) | Self::Commit(_) => true,
@@ -123,7 +123,7 @@ impl Request {
         }
     }
 
-    /// The answer that there is none.
+    /// Returns the response that rejects this request with `error`.
     pub fn refuse(&self, error: GroupError) -> Answer {
         match self {
             Self::Join(_) => Answer::Join(Err(error)),
@@ -144,7 +144,7 @@ impl Request {
 }
 
 impl Answer {
-    /// How much it takes beyond what its question lets expect, in steps.
+    /// Returns the cost of the response beyond the estimate for its request, in steps.
     pub fn steps(&self) -> usize {
         match self {
             Self::Describe(Ok(group)) => group.members.len(),
@@ -157,25 +157,25 @@ impl Answer {
     }
 }
 
-/// Who speaks for a group, and of which generation.
+/// Identifies the sender of a group request and its generation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Caller {
     /// The group.
     pub group: String,
-    /// The member's id; empty for who is none.
+    /// The member's id; empty for a non-member.
     pub member: String,
-    /// The id that a static member keeps over restarts (KIP-345).
+    /// The id that a static member keeps across restarts (KIP-345).
     pub instance: Option<String>,
-    /// The generation that it knows of; negative for who is no member.
+    /// The generation that the member knows; negative for a non-member.
     pub generation: i32,
 }
 
-/// A way of assigning partitions that a member knows, with what it has to say about itself.
+/// An assignment strategy that a member supports, with the member's metadata for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Protocol {
-    /// Its name, such as `range`.
+    /// The strategy's name, such as `range`.
     pub name: String,
-    /// For the leader; the coordinator need not understand it.
+    /// Metadata for the leader. The coordinator need not understand it.
     pub metadata: Bytes,
 }
 
@@ -186,79 +186,79 @@ pub struct JoinGroup {
     pub group: String,
     /// The member's id; empty if it has none yet.
     pub member: String,
-    /// The id that a static member keeps over restarts (KIP-345).
+    /// The id that a static member keeps across restarts (KIP-345).
     pub instance: Option<String>,
-    /// What the client calls itself.
+    /// The client id.
     pub client_id: String,
-    /// From where it speaks.
+    /// The client's address.
     pub client_host: String,
-    /// What kind of group: `consumer`, `connect`.
+    /// The protocol type, such as `consumer` or `connect`.
     pub protocol_type: String,
-    /// What it can do, preferred ones first.
+    /// The supported protocols, in order of preference.
     pub protocols: Vec<Protocol>,
-    /// After so much silence it counts as gone.
+    /// The time without heartbeats after which the member is removed.
     pub session_timeout: Duration,
-    /// So long it may take to join again.
+    /// The time that the member may take to rejoin.
     pub rebalance_timeout: Duration,
-    /// It knows to join again with an id that it is given (KIP-394).
+    /// The client supports rejoining with an id assigned by the coordinator (KIP-394).
     pub takes_member_id: bool,
-    /// As a leader it knows that there may be nothing to assign (KIP-814).
+    /// The client supports skipping the assignment as the leader (KIP-814).
     pub can_skip_assignment: bool,
-    /// Why it joins, for people.
+    /// A human-readable reason for joining.
     pub reason: Option<String>,
 }
 
 /// See [`Request::Join`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Joined {
-    /// The generation that begins.
+    /// The new generation.
     pub generation: i32,
-    /// What kind of group it is.
+    /// The group's protocol type.
     pub protocol_type: Option<String>,
-    /// The protocol that all members know.
+    /// The chosen protocol, which all members support.
     pub protocol: Option<String>,
-    /// Who assigns.
+    /// The member that computes the assignment.
     pub leader: Name,
-    /// Who was asking.
+    /// The id of the requesting member.
     pub member: Name,
-    /// The assignment stands, although the member leads (KIP-814).
+    /// The existing assignment remains valid, although the member is the leader (KIP-814).
     pub skip_assignment: bool,
-    /// For the leader: everybody.
+    /// All members. Only filled in for the leader.
     pub members: Vec<JoinedMember>,
 }
 
 /// A member, as the leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinedMember {
-    /// Its id.
+    /// The member's id.
     pub id: Name,
-    /// The id that it keeps over restarts.
+    /// The id that a static member keeps across restarts.
     pub instance: Option<String>,
-    /// What it said about itself under the protocol chosen.
+    /// The member's metadata for the chosen protocol.
     pub metadata: Bytes,
 }
 
 /// See [`Request::Sync`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SyncGroup {
-    /// Who asks.
+    /// The requesting member.
     pub from: Caller,
-    /// What the member takes the group's kind for, if it says so.
+    /// The protocol type that the member expects, if it states one.
     pub protocol_type: Option<String>,
-    /// And the protocol.
+    /// The protocol that the member expects, if it states one.
     pub protocol: Option<String>,
-    /// From the leader: what each member gets, by its id.
+    /// From the leader: each member's assignment, by member id.
     pub assignments: Vec<(String, Bytes)>,
 }
 
 /// See [`Request::Sync`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Synced {
-    /// What kind of group it is.
+    /// The group's protocol type.
     pub protocol_type: Option<String>,
     /// The protocol chosen.
     pub protocol: Option<String>,
-    /// What the member gets.
+    /// The member's assignment.
     pub assignment: Bytes,
 }
 
@@ -267,42 +267,42 @@ pub struct Synced {
 pub struct LeaveGroup {
     /// The group.
     pub group: String,
-    /// Who is to go.
+    /// The members to remove.
     pub members: Vec<Leaving>,
 }
 
-/// A member that is to go.
+/// A member to remove.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Leaving {
-    /// Its id; empty where the instance says it all.
+    /// The member's id; empty if the instance id identifies it.
     pub member: String,
-    /// The id that it keeps over restarts.
+    /// The id that a static member keeps across restarts.
     pub instance: Option<String>,
 }
 
 /// See [`Request::Commit`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CommitOffsets {
-    /// Who asks.
+    /// The committing client.
     pub from: Caller,
-    /// How long to keep them; the broker's own time if nothing is said.
+    /// How long to keep the offsets. `None` selects the broker's retention time.
     pub retention: Option<Duration>,
     /// The offsets.
     pub offsets: Vec<CommitOffset>,
 }
 
-/// An offset to be kept.
+/// An offset to commit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CommitOffset {
     /// The topic.
     pub topic: String,
-    /// Its partition.
+    /// The partition.
     pub partition: PartitionIndex,
     /// The next record to be read.
     pub offset: Offset,
     /// The epoch of the last record read, -1 if unknown (KIP-320).
     pub leader_epoch: LeaderEpoch,
-    /// Whatever the client wants to find again.
+    /// Arbitrary client metadata that is stored with the offset.
     pub metadata: String,
 }
 
@@ -311,103 +311,103 @@ pub struct CommitOffset {
 pub struct FetchOffsets {
     /// The group.
     pub group: String,
-    /// Which ones; all if nothing is said.
+    /// The partitions to fetch, by topic. `None` selects all.
     pub topics: Option<Vec<(String, Vec<PartitionIndex>)>>,
-    /// The member that asks, and its epoch, in the consumer protocol.
+    /// In the consumer protocol: the requesting member and its epoch.
     pub member: Option<(String, i32)>,
-    /// Who asks goes on from them, and wants to know where a transaction may yet commit others.
+    /// The client will resume from the offsets and needs to know which ones a transaction may still overwrite.
     pub wants_stable: bool,
 }
 
-/// See [`Request::ConsumerHeartbeat`]. What is not said is as before.
+/// See [`Request::ConsumerHeartbeat`]. Fields that are `None` are unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConsumerHeartbeat {
     /// The group.
     pub group: String,
-    /// The member's id, which it has chosen itself.
+    /// The member's id, chosen by the member itself.
     pub member: String,
-    /// The epoch that it was told last; 0 to join, -1 to leave, -2 for a static member that will be back.
+    /// The last epoch that the member was given; 0 to join, -1 to leave, -2 for a static member that will return.
     pub epoch: i32,
-    /// The id that it keeps over restarts.
+    /// The id that a static member keeps across restarts.
     pub instance: Option<String>,
-    /// Where it runs.
+    /// The member's rack.
     pub rack: Option<String>,
-    /// What the client calls itself.
+    /// The client id.
     pub client_id: String,
-    /// From where it speaks.
+    /// The client's address.
     pub client_host: String,
-    /// The user that it has logged in as, if it has: a pattern means only topics that the user may know of.
+    /// The authenticated user, if any. A pattern matches only topics that this user may describe.
     pub user: Option<Name>,
-    /// So long it may take to give partitions back.
+    /// The time that the member may take to release partitions.
     pub rebalance_timeout: Option<Duration>,
-    /// Topics that it reads,
+    /// The subscribed topics.
     pub topics: Option<Vec<String>>,
-    /// and a pattern of further ones; an empty one for none.
+    /// A pattern for further subscribed topics; empty for none.
     pub pattern: Option<String>,
-    /// Who is to assign.
+    /// The requested assignor.
     pub assignor: Option<String>,
-    /// What it has.
+    /// The partitions that the member currently owns.
     pub partitions: Option<BTreeSet<PartitionId>>,
-    /// For a member of the classic protocol, which says all this when it joins: what it says besides.
+    /// The additional fields of a classic protocol member, whose join is translated into this heartbeat.
     pub classic: Option<ClassicMember>,
 }
 
-/// What only members of the classic protocol say.
+/// The fields that only classic protocol members have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClassicMember {
-    /// After so much silence it counts as gone.
+    /// The time without heartbeats after which the member is removed.
     pub session_timeout: Duration,
-    /// What it can do, preferred ones first.
+    /// The supported protocols, in order of preference.
     pub protocols: Vec<Protocol>,
 }
 
-/// What such a member is told.
+/// The response to a consumer protocol heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerHeard {
-    /// Its id.
+    /// The member's id.
     pub member: Name,
-    /// Its epoch from now on.
+    /// The member's epoch from now on.
     pub epoch: i32,
-    /// When it is to be heard again.
+    /// The heartbeat interval.
     pub heartbeat_every: Duration,
-    /// What it is to read; none if that is as before.
+    /// The member's assignment, or `None` if it is unchanged.
     pub assignment: Option<BTreeSet<PartitionId>>,
 }
 
 /// The offsets of one topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicOffsets {
-    /// Its name.
+    /// The topic's name.
     pub topic: String,
-    /// By partition; none where nothing was kept.
+    /// The offset of each partition, or `None` if none was committed.
     pub partitions: Vec<(PartitionIndex, Option<Committed>)>,
-    /// Those for which a transaction may yet commit others, if that was asked.
+    /// The partitions whose offsets a transaction may still overwrite, if that was requested.
     pub unstable: BTreeSet<PartitionIndex>,
 }
 
-/// That the partition of a group belongs to a transaction.
+/// Confirms that a group's partition of the offsets topic has been added to a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Enrolment {
-    /// Whose it is.
+    /// The producer of the transaction.
     pub holder: Incarnation,
-    /// Where its coordinator has said so.
+    /// The position at which the transaction coordinator added the partition.
     pub enrolled: CoordinatorPosition,
 }
 
-/// An offset that was kept.
+/// A committed offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
     /// The next record to be read.
     pub offset: Offset,
     /// The epoch of the last record read, -1 if unknown.
     pub leader_epoch: LeaderEpoch,
-    /// What the client said with it.
+    /// The client's metadata for the offset.
     pub metadata: String,
-    /// When.
+    /// The commit time.
     pub at: TimestampMs,
-    /// Up to when it is kept, if the client decided on that.
+    /// The expiry time, if the client has set one.
     pub expires: Option<TimestampMs>,
-    /// Of which topic it is, if that is sure: another one may have its name later. Earlier versions did not write it down.
+    /// The topic's id, if known for certain, because another topic may reuse the name later. Earlier versions did not log it.
     pub topic_id: Option<TopicId>,
 }
 
@@ -416,80 +416,80 @@ pub struct Committed {
 pub struct DeleteOffsets {
     /// The group.
     pub group: String,
-    /// Of which partitions.
+    /// The partitions whose offsets to delete.
     pub partitions: Vec<(String, PartitionIndex)>,
 }
 
 /// See [`Request::List`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListGroups {
-    /// Only those whose names begin so,
+    /// List only groups whose names begin with this prefix.
     pub prefix: String,
-    /// and only those behind this one.
+    /// List only groups whose names sort after this one.
     pub after: Option<Name>,
 }
 
 /// A group in a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupSummary {
-    /// Its name.
+    /// The group's name.
     pub group: Name,
-    /// How it is.
+    /// The group's state.
     pub state: GroupState,
-    /// Which protocol its members speak.
+    /// The protocol that the members use.
     pub kind: GroupType,
-    /// What kind of group; none where only offsets were ever committed.
+    /// The protocol type; `None` if the group was only ever used to commit offsets.
     pub protocol_type: Option<String>,
-    /// Members.
+    /// The number of members.
     pub members: usize,
 }
 
-/// All about a group but its offsets.
+/// A full description of a group, except for its offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupDescription {
-    /// How it is.
+    /// The group's state.
     pub state: GroupState,
-    /// Which protocol its members speak.
+    /// The protocol that the members use.
     pub kind: GroupType,
-    /// Since when.
+    /// When the group entered its state.
     pub since: TimestampMs,
-    /// Its generation.
+    /// The group's generation.
     pub generation: i32,
-    /// What kind of group; none where only offsets were ever committed.
+    /// The protocol type; `None` if the group was only ever used to commit offsets.
     pub protocol_type: Option<String>,
     /// The protocol chosen.
     pub protocol: Option<String>,
-    /// Who assigns.
+    /// The member that computes the assignment.
     pub leader: Option<Name>,
-    /// Its members, by id.
+    /// The members, sorted by id.
     pub members: Vec<MemberDescription>,
-    /// Newcomers that were given an id and have not joined with it yet.
+    /// The number of pending members, which were given an id and have not joined with it yet.
     pub newcomers: usize,
-    /// Its last rebalances, oldest first.
+    /// The most recent rebalances, oldest first.
     pub rebalances: Vec<Rebalance>,
 }
 
-/// All about a member.
+/// A full description of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberDescription {
-    /// Its id.
+    /// The member's id.
     pub id: Name,
-    /// The id that it keeps over restarts.
+    /// The id that a static member keeps across restarts.
     pub instance: Option<String>,
-    /// What the client calls itself.
+    /// The client id.
     pub client_id: String,
-    /// From where it speaks.
+    /// The client's address.
     pub client_host: String,
-    /// After so much silence it counts as gone.
+    /// The time without heartbeats after which the member is removed.
     pub session_timeout: Duration,
-    /// So long it may take to join again.
+    /// The time that the member may take to rejoin.
     pub rebalance_timeout: Duration,
-    /// How far it is in the generation that begins.
+    /// The member's progress in the current rebalance.
     pub step: MemberStep,
-    /// Since when nothing was heard of it.
+    /// The time since the member's last request.
     pub silent_for: Duration,
-    /// What it said about itself under the protocol chosen.
+    /// The member's metadata for the chosen protocol.
     pub metadata: Bytes,
-    /// What it has been assigned.
+    /// The member's assignment.
     pub assignment: Bytes,
 }

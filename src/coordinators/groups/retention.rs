@@ -1,5 +1,5 @@
-//! Offsets that go by themselves: nobody has needed them for long, or their topic is gone. And those that come by
-//! themselves, for partitions that are new.
+//! Automatic changes to offsets: removes those that have long been unused or whose topic was deleted, and adds start offsets for new
+//! partitions.
 
 use core::ops::Bound;
 use core::time::Duration;
@@ -18,48 +18,48 @@ use super::timers::Timer;
 use super::walks::News;
 use super::{Committed, FetchOffsets, Name, TopicChange, Topics};
 
-/// Offsets that are looked at in one go: what else the shard does goes on in between.
+/// The number of offsets scanned in one chunk. The shard's other work runs between chunks.
 const OFFSETS_AT_ONCE: usize = 1_000;
-/// Between two such goes.
+/// The pause between two chunks.
 const PAUSE: Duration = Duration::from_millis(5);
-/// By so much the clock of another node may be behind where an offset does not say of which topic it is. One of a topic that is gone would
-/// make readers of the next one skip records.
+/// The clock skew tolerated between nodes when an offset has no topic id. Keeping an offset of a deleted topic would make consumers of its
+/// successor skip records.
 const CLOCKS_OFF_MS_MAX: i64 = 10_000;
-/// After a log that refused something is asked again.
+/// The delay before retrying a failed append.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// That an offset is in use is written down so often before it would expire.
+/// How many times per retention period an offset that is in use is renewed in the log.
 const USES_KEPT: i64 = 8;
 
-/// A round through all groups, looking for offsets that nobody needs.
+/// A pass over all groups that looks for expired offsets.
 #[derive(Debug, Default)]
 pub(super) struct Sweep {
-    /// The last group that was looked at; none between rounds.
+    /// The last group scanned, or `None` between passes.
     last: Option<Name>,
-    /// How far the wall clock is ahead of the time by which offsets age.
+    /// How far the wall clock is ahead of the time that is used for expiry.
     clock_ahead: Duration,
 }
 
-/// A change of a topic that is not written down yet.
+/// A topic change whose effect on offsets has not been logged yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct PendingChange {
     change: TopicChange,
-    /// When it happened: what is committed later is of another topic of that name. Counts where that does not say so itself.
+    /// When the change happened. An offset without a topic id that was committed later belongs to a newer topic of that name.
     at: TimestampMs,
 }
 
 impl Coordinator {
-    /// The wall clock was set ahead by that, and is not believed yet: offsets do not age by it.
+    /// Sets the size of a forward jump of the wall clock that is not trusted yet. Offsets do not age by it.
     pub fn set_clock_ahead(&mut self, ahead: Duration) {
         self.sweep.clock_ahead = ahead;
     }
 
-    /// Goes on with the round, or begins one.
+    /// Continues the current pass or starts a new one.
     pub(super) fn sweep(&mut self, now: Now) {
         let start = self.sweep.last.take().map_or(Bound::Unbounded, Bound::Excluded);
         let mut looked_at = 0;
         let mut expired = Vec::new();
         for (name, group) in self.groups.range::<Name, _>((start, Bound::Unbounded)) {
-            // What is being committed is needed, and would be forgotten if that stood behind it in the log.
+            // Skip groups with commits in progress: a tombstone logged after a commit would delete it.
             if !self.out.journal.has_any_of(name) && self.pending.of(name).next().is_none() {
                 let records = self.expired(now, name, group);
                 if !records.is_empty() {
@@ -79,9 +79,9 @@ impl Coordinator {
         self.out.timers.set(Timer::Retention, now.mono + pause);
     }
 
-    /// Somebody goes on from these offsets. Readers that are no members of a group are never seen otherwise while they have nothing to
-    /// commit: as if they committed what they were told, now and then. Who asks for all that a group has is a tool, and reads nothing.
-    /// Monitoring may name partitions, too, and would keep every group for ever whose members are gone.
+    /// Renews fetched offsets from time to time, as if they had been committed again. This is the only sign of life from consumers that are
+    /// not group members and have nothing to commit. Requests for all of a group's offsets are ignored, because they come from tools. So
+    /// are groups that have had consumers as members: monitoring may name partitions too, and would keep such groups forever.
     pub(super) fn keep_in_use(&mut self, now: Now, fetch: &FetchOffsets, topics: &dyn Topics) {
         let group = self.groups.get_key_value(fetch.group.as_str());
         let group = group.filter(|(_, group)| group.is_empty() && !group.has_consumers());
@@ -91,8 +91,8 @@ impl Coordinator {
             let age_ms = now.wall.get().saturating_sub(committed.at.get());
             committed.expires.is_none() && age_ms >= retention_ms / USES_KEPT
         };
-        // Of another topic it would be kept for that one. One that does not say of which it is, as those of earlier versions, is of the
-        // one that is there: what is known to be of others has been forgotten by now.
+        // Do not renew an offset of a different topic with this name. An offset without a topic id, as earlier versions wrote them, belongs
+        // to the current topic, because those known to belong to others have been deleted by now.
         let topic_of = |topic: &str, committed: &Committed| {
             let there = topics.find(topic)?.id;
             let is_there = committed.topic_id.map_or(!self.may_lack_topics, |id| id == there);
@@ -113,7 +113,7 @@ impl Coordinator {
         if used.is_empty() {
             return;
         }
-        // What is being committed would be taken back.
+        // A renewal would undo a commit in progress.
         let coming = self.out.journal.unsettled_of(&fetch.group).filter_map(Record::offset_place);
         coming.for_each(|place| drop(used.remove(&place)));
         used.retain(|place, _| !self.pending.has(place));
@@ -124,7 +124,7 @@ impl Coordinator {
         self.write(now, used.into_iter().map(renew).collect(), Then::Nothing);
     }
 
-    /// What is to be written for a group to lose what nobody needs, itself included if nothing else is left.
+    /// Returns the tombstones for a group's expired offsets, and for the group itself if nothing else is left.
     fn expired(&self, now: Now, name: &Name, group: &Group) -> Vec<Record> {
         let retention_ms = i64::try_from(self.settings.offsets_retention.as_millis()).unwrap_or(i64::MAX);
         let ahead_ms = i64::try_from(self.sweep.clock_ahead.as_millis()).unwrap_or(i64::MAX);
@@ -148,14 +148,14 @@ impl Coordinator {
         }
     }
 
-    /// Forgets the offsets of topics that are gone, though others may have their names: after a start, what happened to topics before it
-    /// may not be written down.
+    /// Deletes the offsets of topics that no longer exist, even if their names have been reused. After a restart, earlier topic changes may
+    /// be missing from the log.
     pub fn forget_unknown_topics(&mut self, now: Now) {
         self.begin_walk(now, News::Unknown);
     }
 
-    /// Forgets what was committed for these topics, by name, of which the last one was deleted at that time: whoever coordinated then may
-    /// not have written that down, and there may be other topics of these names by now.
+    /// Deletes the offsets of deleted topics, given by name with their ids and the time of the last deletion. The coordinator at that time
+    /// may not have logged it, and the names may have been reused since.
     pub fn forget_deleted_topics(
         &mut self,
         now: Now,
@@ -166,7 +166,7 @@ impl Coordinator {
         }
     }
 
-    /// The log did not take what a change of a topic means.
+    /// Schedules a retry for a topic change whose records could not be appended.
     pub(super) fn put_off(&mut self, now: Now, pending: PendingChange) {
         if !self.topic_changes.contains(&pending) {
             self.topic_changes.push(pending);
@@ -177,7 +177,7 @@ impl Coordinator {
 
 impl PendingChange {
     pub(super) fn new(now: Now, change: TopicChange) -> Self {
-        // Who hears of it late may have taken offsets of the next topic of that name since.
+        // A coordinator that learns of the deletion late may already have accepted offsets for the next topic of that name.
         let at = match &change {
             TopicChange::Deleted { at: Some(at), .. } => {
                 now.wall.min(TimestampMs(at.get().saturating_add(CLOCKS_OFF_MS_MAX)))
@@ -187,8 +187,7 @@ impl PendingChange {
         Self { change, at }
     }
 
-    /// A topic that was deleted, and what of it is to be forgotten: what was committed up to `upto`, where it does not say of which topic it
-    /// is.
+    /// Creates the change for a deleted topic. Offsets without a topic id are deleted if they were committed up to `upto`.
     pub(super) fn deleted(
         topic: &str,
         id: Option<TopicId>,

@@ -1,4 +1,4 @@
-//! What follows when the log has taken something, or has not.
+//! Applies completed appends, successful or failed, and runs the actions that wait for them.
 
 use ringmain_shard::time::Now;
 
@@ -10,19 +10,18 @@ use super::journal::{Settled, Then};
 use super::record::{ConsumerRecord, Record};
 use super::{Answer, GroupError, Topics};
 
-/// Records that take effect in one go,
+/// The number of records applied in one chunk.
 const RECORDS_AT_ONCE: usize = 256;
-/// and so many of them in a step.
+/// The number of records whose application counts as one step.
 const RECORDS_A_STEP: usize = 2;
 
 impl Coordinator {
-    /// Lets what has become durable take effect, in the order of the log. Behind the first part of something long it goes on when there is
-    /// time.
+    /// Applies completed appends in log order. Of a large append only the first chunk is applied; the rest follows when there is time.
     pub(super) fn settle(&mut self, now: Now) {
         while !self.out.journal.is_settling() && self.settle_next(now) {}
     }
 
-    /// Goes on with something long, and then with what has waited for it.
+    /// Continues applying a large append, then handles the requests that have waited for it.
     pub(super) fn go_on_settling(&mut self, now: Now, topics: &dyn Topics, left: &mut Allowance) {
         while left.is_left() && self.out.journal.is_settling() {
             left.spend(RECORDS_AT_ONCE / RECORDS_A_STEP);
@@ -35,7 +34,7 @@ impl Coordinator {
         }
     }
 
-    /// Whether there was anything.
+    /// Applies the next completed append or chunk. Returns whether there was one.
     fn settle_next(&mut self, now: Now) -> bool {
         let Some(settled) = self.out.journal.poll_settled(RECORDS_AT_ONCE) else { return false };
         let Settled { mut records, transaction, then, result, may_be_stored } = settled;
@@ -45,7 +44,7 @@ impl Coordinator {
             transaction.into_iter().for_each(|it| self.pending.note_enrolled(it));
         }
         if producer.is_some() {
-            // They count with their marker, which stands behind them if they are stored at all.
+            // Transactional records take effect with their marker, which follows them if they were stored at all.
             records.clear();
         }
         if may_be_stored {
@@ -61,7 +60,7 @@ impl Coordinator {
         true
     }
 
-    /// Records stand in the log.
+    /// Applies records that are stored in the log.
     pub(super) fn apply_all(&mut self, now: Now, records: Vec<Record>) {
         let mut records = records.into_iter().peekable();
         while let Some(record) = records.next() {
@@ -69,14 +68,14 @@ impl Coordinator {
                 self.apply(now, record);
                 continue;
             };
-            // Many come at once for one group, which is looked for once.
+            // Consecutive offsets often belong to one group, so look it up only once.
             let (name, is_kept) = (name.clone(), committed.is_some());
             let is_alike = |next: &Record| match next {
                 Record::Offset { group, committed, .. } => *group == name && committed.is_some() == is_kept,
                 _ => false,
             };
             let set = |group: &mut Group, _: &mut Context<'_>| {
-                // Also without offsets it is there until somebody deletes it, or the next sweep does.
+                // Even without offsets, the group exists until it is deleted by a client or by the next sweep.
                 group.is_logged |= is_kept;
                 let (mut turned, mut next) = (Vec::new(), Some(record));
                 while let Some(Record::Offset { topic, partition, committed, .. }) = next {
@@ -94,7 +93,7 @@ impl Coordinator {
         }
     }
 
-    /// The same for one that has no offset.
+    /// Applies a stored record other than an offset.
     fn apply(&mut self, now: Now, record: Record) {
         match record {
             Record::Group { group, generation: Some(generation) } => {
@@ -116,7 +115,7 @@ impl Coordinator {
         }
     }
 
-    /// The log has not taken a record. Groups of the consumer protocol are ahead of it: they write it again.
+    /// Handles a record whose append failed. Consumer protocol groups are ahead of the log, so they write it again.
     fn handle_refused(&mut self, now: Now, record: Record) {
         let (group, record) = match record {
             Record::Consumer { group, record } => (group, Some(record)),
@@ -130,7 +129,7 @@ impl Coordinator {
         });
     }
 
-    /// What follows an append that has ended.
+    /// Runs the action that was waiting for a completed append.
     pub(super) fn follow(&mut self, now: Now, then: Then, result: &Result<(), GroupError>) {
         let result = result.clone();
         match then {
@@ -150,7 +149,7 @@ impl Coordinator {
             Then::Fetch(ticket, fetch) => {
                 let offsets = match result {
                     Err(GroupError::NotCoordinator) => Err(GroupError::NotCoordinator),
-                    // What the log has refused is written again later, and counts then.
+                    // Records whose append failed are written again later and take effect then.
                     _ => self.fetch(&fetch),
                 };
                 self.answer(ticket, Answer::FetchOffsets(offsets));

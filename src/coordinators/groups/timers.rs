@@ -1,4 +1,4 @@
-//! Everything of a coordinator that can expire.
+//! The timers of a coordinator.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,47 +6,47 @@ use ringmain_shard::time::Mono;
 
 use super::Name;
 
-/// What happens when its time has come.
+/// A timer, identified by what happens when it expires.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Timer {
-    /// Nothing was heard of a member for too long.
+    /// A member's session expires.
     Session {
-        /// Its group.
+        /// The member's group.
         group: Name,
-        /// Its id.
+        /// The member's id.
         member: Name,
     },
-    /// Whoever has not given partitions back by now, or joined again for that, is removed.
+    /// A member is removed unless it has released its revoked partitions, or has rejoined in order to do so.
     Revocation {
-        /// Its group.
+        /// The member's group.
         group: Name,
-        /// Its id.
+        /// The member's id.
         member: Name,
     },
-    /// Whoever has not joined the next generation by now is left behind.
+    /// The next generation starts without the members that have not joined it.
     Join {
         /// The group.
         group: Name,
     },
-    /// Whoever has not asked for its assignment by now is removed.
+    /// Members that have not requested their assignment are removed.
     Sync {
         /// The group.
         group: Name,
     },
-    /// It is worked out again what everybody is to read.
+    /// The target assignment is recomputed.
     Round {
         /// The group.
         group: Name,
     },
-    /// Offsets that nobody needs are looked for.
+    /// A scan for expired offsets runs.
     Retention,
-    /// What topics have gone through is written down again, after the log refused it.
+    /// Topic changes whose append failed are logged again.
     Topics,
-    /// What members are told of offsets is written down again, where the log may have something else.
+    /// Offsets whose value in the log is uncertain are logged again.
     Doubts,
 }
 
-/// The timers that are set, each once.
+/// The active timers, each with one deadline.
 #[derive(Debug, Default)]
 pub(super) struct Timers {
     deadlines: BTreeMap<Timer, Mono>,
@@ -54,7 +54,7 @@ pub(super) struct Timers {
 }
 
 impl Timers {
-    /// Sets a timer, or sets it anew.
+    /// Sets a timer, replacing its previous deadline.
     pub(super) fn set(&mut self, timer: Timer, deadline: Mono) {
         if let Some(before) = self.deadlines.insert(timer.clone(), deadline) {
             let entry = (before, timer);
@@ -65,26 +65,26 @@ impl Timers {
         }
     }
 
-    /// Sets a timer, unless it is set.
+    /// Sets a timer unless it is already set.
     pub(super) fn set_once(&mut self, timer: Timer, deadline: Mono) {
         if !self.deadlines.contains_key(&timer) {
             self.set(timer, deadline);
         }
     }
 
-    /// Takes a timer back.
+    /// Cancels a timer.
     pub(super) fn clear(&mut self, timer: Timer) {
         if let Some(deadline) = self.deadlines.remove(&timer) {
             self.queue.remove(&(deadline, timer));
         }
     }
 
-    /// When the next one is due.
+    /// Returns the earliest deadline.
     pub(super) fn next(&self) -> Option<Mono> {
         self.queue.first().map(|&(deadline, _)| deadline)
     }
 
-    /// One that is due.
+    /// Removes and returns a timer that is due.
     pub(super) fn pop_due(&mut self, now: Mono) -> Option<Timer> {
         if self.next()? > now {
             return None;

@@ -1,17 +1,17 @@
-//! Which topics have changed lately: groups look at these alone.
+//! Tracks recently changed topics, so that groups need to re-examine only those.
 
 use std::collections::VecDeque;
 
 use super::Name;
 
-/// Changes that are remembered. Who has not looked for longer looks at all topics.
+/// The number of changes remembered. A group that is further behind rescans all topics.
 const CHANGES_MAX: usize = 10_000;
 
-/// The names of topics that have come, gone or grown.
+/// The names of topics that were created, deleted or given more partitions.
 #[derive(Debug, Default)]
 pub(super) struct TopicLog {
     names: VecDeque<Name>,
-    /// Since the beginning.
+    /// The total number of changes so far.
     count: u64,
 }
 
@@ -24,18 +24,18 @@ impl TopicLog {
         }
     }
 
-    /// Any topics may have changed.
+    /// Records that any topic may have changed.
     pub(super) fn note_any(&mut self) {
         self.names.clear();
         self.count += 1;
     }
 
-    /// How many changes there were.
+    /// Returns the total number of changes so far.
     pub(super) fn count(&self) -> u64 {
         self.count
     }
 
-    /// What has changed since there were `count` changes; none if that is not known any more.
+    /// Returns the topics changed after the first `count` changes, or `None` if those are no longer remembered.
     pub(super) fn since(&self, count: u64) -> Option<impl Iterator<Item = &Name>> {
         let new = usize::try_from(self.count - count).ok().filter(|&new| new <= self.names.len())?;
         Some(self.names.range(self.names.len() - new..))

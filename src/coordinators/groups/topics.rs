@@ -1,4 +1,4 @@
-//! Topics, as far as groups have to know of them.
+//! The view of topics that groups need.
 
 use core::ops::Range;
 
@@ -6,24 +6,24 @@ use ringmain_access::permissions::Caller;
 use ringmain_metadata::coordinator_settings::OwnTimes;
 use ringmain_wire::ids::{PartitionIndex, TimestampMs, TopicId};
 
-/// The topics that there are.
+/// Access to the existing topics.
 pub trait Topics {
-    /// A topic by its name.
+    /// Looks up a topic by name.
     fn find(&self, name: &str) -> Option<TopicShape>;
 
-    /// The names of topics that a pattern may mean, in their order: the first `count` behind `after`.
+    /// Returns the first `count` names after `after`, in order, of the topics that a pattern can match.
     fn names(&self, after: Option<&str>, count: usize) -> Vec<String>;
 
-    /// Whether a pattern may mean that topic.
+    /// Returns whether a pattern can match this topic.
     fn is_for_patterns(&self, name: &str) -> bool;
 
-    /// Whether somebody may know of that topic.
+    /// Returns whether `reader` is authorized to see this topic.
     fn shows(&self, reader: Caller<'_>, name: &str) -> bool;
 
-    /// What the group of that name has set for itself. It stands with the topic that groups are kept in.
+    /// Returns a group's timing overrides, which are stored with the settings of the offsets topic.
     fn own_times(&self, group: &str) -> OwnTimes;
 
-    /// Whether a partition is there.
+    /// Returns whether a partition exists.
     fn has(&self, name: &str, partition: PartitionIndex) -> bool {
         self.find(name).is_some_and(|topic| partition.get() < topic.partitions)
     }
@@ -32,35 +32,35 @@ pub trait Topics {
 /// A topic that a group may read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopicShape {
-    /// Its id.
+    /// The topic's id.
     pub id: TopicId,
-    /// Partitions.
+    /// The number of partitions.
     pub partitions: u32,
 }
 
-/// A change of a topic that committed offsets must follow.
+/// A topic change that must be reflected in committed offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TopicChange {
-    /// It is new. Offsets do not care; members may read all topics whose names look so.
+    /// A topic was created. This does not affect offsets, but it may match a member's pattern.
     Created {
-        /// Its name.
+        /// The topic's name.
         topic: String,
     },
-    /// It is gone, and with it what was committed: another topic of this name begins anew.
+    /// A topic was deleted. Its offsets are deleted too, so that a new topic of this name starts afresh.
     Deleted {
-        /// Its name.
+        /// The topic's name.
         topic: String,
-        /// Its id; none for whichever topic offsets are of that do not say so.
+        /// The topic's id. `None` selects the offsets that have no topic id.
         id: Option<TopicId>,
-        /// When, by the clock of who decided it. None where it was just now.
+        /// The time of the deletion by the controller's clock, or `None` if it has just happened.
         at: Option<TimestampMs>,
     },
-    /// It has further partitions. Who reads the topic reads them from their first record on, whatever its clients do
-    /// where nothing was committed: what is written before they look would be skipped otherwise.
+    /// A topic has gained partitions. Groups that read the topic start them at the first record, regardless of the clients' offset reset
+    /// policy. Otherwise records written before the clients notice would be skipped.
     Grown {
-        /// Its name.
+        /// The topic's name.
         topic: String,
-        /// Its id.
+        /// The topic's id.
         id: TopicId,
         /// The indexes of the new partitions.
         partitions: Range<u32>,
@@ -68,7 +68,7 @@ pub enum TopicChange {
 }
 
 impl TopicChange {
-    /// The name of the topic.
+    /// Returns the name of the topic.
     pub fn topic(&self) -> &str {
         match self {
             Self::Created { topic } | Self::Deleted { topic, .. } | Self::Grown { topic, .. } => topic,

@@ -1,7 +1,7 @@
-//! What happens to topics, on its way through the groups that it concerns: their offsets go with a topic, and begin with a new partition.
+//! Applies topic changes to the affected groups: deletes the offsets of deleted topics and adds start offsets for new partitions.
 //!
-//! Any number of groups may have offsets of a topic, so a change goes from one to the next when there is time. Whoever asks for offsets has
-//! the changes behind it first.
+//! Any number of groups may have offsets for a topic, so a change walks through them incrementally. Before a group's offsets are fetched,
+//! the outstanding changes are applied to that group.
 
 use core::ops::{Bound, Range};
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,33 +18,33 @@ use super::record::Record;
 use super::retention::PendingChange;
 use super::{Committed, Name, TopicChange, Topics};
 
-/// Groups that are looked at between two looks at what is left of an allowance,
+/// The number of groups processed between checks of the allowance.
 const GROUPS_AT_ONCE: usize = 64;
-/// and how many offsets they may have, unless one alone has more.
+/// The maximum number of offsets in those groups, unless a single group has more.
 const OFFSETS_AT_ONCE: usize = 500;
-/// Records on their way into the log that are looked through in a step.
+/// The number of in-flight records whose scan counts as one step.
 const RECORDS_A_STEP: usize = 64;
 
-/// Which topics of a name were deleted, and when the last one was.
+/// For each topic name: the ids of the deleted topics and the time of the last deletion.
 pub(super) type Deletions = BTreeMap<String, (Vec<TopicId>, TimestampMs)>;
 
-/// A change on its way.
+/// A change that is being applied to the groups.
 #[derive(Debug)]
 pub(super) struct Walk {
     news: News,
-    /// The last group that knows.
+    /// The last group that the change has been applied to.
     last: Option<Name>,
 }
 
-/// What groups are to follow.
+/// A topic event to apply to the groups.
 #[derive(Clone, Debug)]
 pub(super) enum News {
     Change(PendingChange),
-    /// These topics were deleted, and others may have their names.
+    /// These topics were deleted, and their names may have been reused.
     Deletions(Arc<Deletions>),
-    /// Any topics may be gone.
+    /// Any topic may have been deleted.
     Unknown,
-    /// A topic has further partitions, and these groups, by name, may have a leader that does not see that.
+    /// A topic has gained partitions, and the leaders of these groups, sorted by name, may not notice.
     Growth {
         topic: String,
         partitions: Range<u32>,
@@ -52,12 +52,12 @@ pub(super) enum News {
     },
 }
 
-/// The groups that have offsets of a topic, by its name.
+/// The groups that have offsets for a topic, by topic name.
 #[derive(Debug, Default)]
 pub(super) struct Readers(BTreeMap<String, BTreeSet<Name>>);
 
 impl Readers {
-    /// Whether a group has any.
+    /// Records whether `group` has any offsets for `topic`.
     pub(super) fn set(&mut self, topic: &str, group: &Name, has_any: bool) {
         let Some(groups) = self.0.get_mut(topic) else {
             if has_any {
@@ -73,23 +73,23 @@ impl Readers {
     }
 }
 
-/// Offsets of one topic that are on their way into the log, by group.
+/// The in-flight offsets of one topic, by group.
 type Coming<'a> = BTreeMap<&'a Name, BTreeMap<PartitionIndex, &'a Committed>>;
 
 impl Coordinator {
-    /// Groups are to follow that, one after the other.
+    /// Starts applying an event to the groups, one after another.
     pub(super) fn begin_walk(&mut self, now: Now, news: News) {
         if let News::Change(pending) = &news
             && let TopicChange::Deleted { topic, .. } = pending.change()
         {
-            // These may not be among the topic's readers before the walk has passed their places.
+            // Groups with in-flight offsets may be added to the topic's readers only after the walk has passed them.
             let groups: Vec<Name> = self.coming(topic).into_keys().cloned().collect();
             self.lead(now, &groups, &news, None);
         }
         self.walks.push_back(Walk { news, last: None });
     }
 
-    /// Leads the oldest news to the next groups.
+    /// Applies the oldest event to the next chunk of groups.
     pub(super) fn walk(&mut self, now: Now, topics: &dyn Topics, left: &mut Allowance) {
         let Some(Walk { news, last }) = self.walks.pop_front() else { return };
         let mut groups = self.next_groups(&news, last.as_ref());
@@ -112,7 +112,8 @@ impl Coordinator {
         }
     }
 
-    /// Leads all news to one group: somebody asks what it has. Whether there were any: they count once all is settled that is on its way.
+    /// Applies all outstanding events to one group before its offsets are fetched. Returns whether there were any; they take effect once
+    /// all appends in flight have completed.
     pub(super) fn catch_up(&mut self, now: Now, group: &str, topics: &dyn Topics) -> bool {
         if self.walks.is_empty() {
             return false;
@@ -138,13 +139,13 @@ impl Coordinator {
             let begin = last.map_or(0, |last| groups.partition_point(|name| name <= last));
             return groups[begin..].iter().take(GROUPS_AT_ONCE).cloned().collect();
         }
-        // A group may have nothing but what waits for a transaction.
+        // A group may have only offsets that are pending in a transaction.
         let waiting = self.pending.last().map(|((name, ..), _)| name).filter(|name| last < Some(*name));
         let held = self.groups.range::<Name, _>(behind).take(GROUPS_AT_ONCE).map(|(name, _)| name);
         held.chain(waiting).collect::<BTreeSet<&Name>>().into_iter().take(GROUPS_AT_ONCE).cloned().collect()
     }
 
-    /// Writes down what news mean for these groups.
+    /// Logs the records that result from an event for these groups.
     fn lead(&mut self, now: Now, groups: &[Name], news: &News, topics: Option<&dyn Topics>) {
         let mut written: Vec<(Vec<Record>, PendingChange)> = Vec::new();
         match news {
@@ -194,8 +195,7 @@ impl Coordinator {
                     });
                     let gone: BTreeSet<(&str, Option<TopicId>)> = gone.collect();
                     for (topic, id) in gone {
-                        // Those that do not say of which topic they are go if there is none of that name, whatever the clock said that
-                        // they have.
+                        // Offsets without a topic id are deleted if no topic has that name, regardless of their commit time.
                         let at = TimestampMs(if id.is_some() { i64::MIN } else { i64::MAX });
                         let records = self.forget_topic(core::slice::from_ref(group), topic, id, at);
                         let pending = PendingChange::deleted(topic, id, None, at);
@@ -214,7 +214,7 @@ impl Coordinator {
         offsets.map(|(topic, _, committed)| (topic, committed)).chain(self.pending.last_of(group))
     }
 
-    /// What is on its way into the log for a topic, or waits there for its transaction.
+    /// Returns a topic's offsets that are in flight or pending in a transaction.
     fn coming(&self, of: &str) -> Coming<'_> {
         let mut coming = Coming::new();
         for ((group, _, partition), committed) in self.pending.last().filter(|((_, topic, _), _)| topic == of)
@@ -231,8 +231,8 @@ impl Coordinator {
         coming
     }
 
-    /// What is to be written for each of these groups to forget what it had committed for a topic until then. What is on its way into the
-    /// log counts: it would be there after the end of the topic, and the next one of that name would be read from there on.
+    /// Returns, for each group, the tombstones for its offsets of a deleted topic up to `upto`. In-flight offsets are included: they would
+    /// outlive the topic, and the next topic of that name would be read from there.
     fn forget_topic(
         &self,
         groups: &[Name],
@@ -255,7 +255,7 @@ impl Coordinator {
         groups.iter().map(forget).collect()
     }
 
-    /// What is to be written for those of these groups that read a topic to read new partitions from their first records on.
+    /// Returns, for each of these groups that reads the topic, the records that start the new partitions at their first record.
     fn begin_partitions(
         &self,
         now: Now,
@@ -271,12 +271,12 @@ impl Coordinator {
             expires: None,
             topic_id: Some(id),
         };
-        // What is on its way into the log counts: a member may have seen the partition before this coordinator did.
+        // Consider in-flight offsets too: a member may have seen the partition before this coordinator did.
         let coming = self.coming(topic);
         let begin = |name: &Name| {
             let group = self.groups.get(name)?;
             let reads = if group.is_empty() {
-                // Its consumers are away, as for a restart: they come back to what they had, and to this.
+                // The group's consumers are away, e.g. for a restart. They will resume their partitions and read the new ones too.
                 group.has_consumers() && group.offsets.of_topic(topic).next().is_some()
             } else {
                 group.reads(topic)

@@ -1,4 +1,4 @@
-//! What a coordinator does in pieces, while the shard serves others in between.
+//! The work that a coordinator does incrementally, so that the shard can serve other clients in between.
 
 use core::ops::Bound;
 use std::collections::BTreeSet;
@@ -11,10 +11,10 @@ use super::coordinator::Coordinator;
 use super::timers::Timer;
 use super::{Name, Topics};
 
-/// Steps that a piece of what has expired takes.
+/// The cost, in steps, of handling one chunk of expired timers.
 const EXPIRY_STEPS: usize = 1_000;
 
-/// Groups that have something to do, each in its turn.
+/// Groups with pending work, which are served round-robin.
 #[derive(Debug, Default)]
 pub(super) struct Busy {
     groups: BTreeSet<Name>,
@@ -26,7 +26,7 @@ impl Busy {
         self.groups.insert(group);
     }
 
-    /// The one behind the last.
+    /// Removes and returns the group after the one served last.
     fn take_next(&mut self) -> Option<Name> {
         let last = self.last.take();
         let behind = last.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
@@ -39,13 +39,13 @@ impl Busy {
 }
 
 impl Coordinator {
-    /// Whether there is something that [`work`](Self::work) goes on with.
+    /// Returns whether [`work`](Self::work) has anything to do.
     pub fn has_work(&self) -> bool {
         let is_under_way = !self.walks.is_empty() || !self.commits.is_empty();
         self.is_late || !self.busy.groups.is_empty() || is_under_way || self.out.journal.is_settling()
     }
 
-    /// Goes on with what takes long, as far as that is allowed. `topics` as for [`handle`](Self::handle).
+    /// Continues long-running work as far as the allowance permits. `topics` is as for [`handle`](Self::handle).
     pub fn work(&mut self, now: Now, topics: &dyn Topics, left: &mut Allowance) {
         self.go_on_settling(now, topics, left);
         while left.is_left() && self.is_late {
@@ -74,7 +74,7 @@ impl Coordinator {
         self.settle(now);
     }
 
-    /// Tells members what became of their heartbeats when all is durable that this rests on.
+    /// Responds to heartbeats once all the state that the responses depend on is durable.
     pub(super) fn tell(&mut self, now: Now, heard: impl IntoIterator<Item = Heard>) {
         for (waiter, heard) in heard {
             match heard {

@@ -1,7 +1,7 @@
 //! The coordinator of the transactional ids in one partition of `__transaction_state`.
 //!
-//! An id has one change at a time. What is asked meanwhile waits its turn, so that clients need not ask again. A change that the log has
-//! not confirmed may be there all the same: it is written until it is confirmed, and nothing else is decided before.
+//! An id has at most one change in progress. Requests that arrive meanwhile are queued, so that clients need not retry. An unconfirmed
+//! change may still be in the log, so it is rewritten until it is confirmed, and nothing else is decided before then.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -17,30 +17,30 @@ use super::rules::{self, NewId, PARTITIONS_MAX, TOPICS_MAX, Verdict};
 use super::transaction::{State, Transaction};
 use super::{Name, record};
 
-/// How long a wish waits for its turn, or for the log, before its client is told to ask again.
+/// How long a request waits in the queue or for the log before its client is told to retry.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// Before the log or a partition is asked again: twice as long each time, up to the second.
+/// The initial and the maximum backoff before retrying an append or a marker. It doubles each time.
 const RETRY_AFTER: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(250));
-/// That a transaction has ended everywhere is logged after so long, unless the next one has begun: without that record the next
-/// coordinator only sends its markers once more.
+/// The delay before a transaction's completion is logged, unless the next transaction has begun. Without that record, the next coordinator
+/// merely resends the markers.
 const COMPLETION_LOGGED_AFTER: Duration = Duration::from_millis(100);
-/// An id that is not used for so long is forgotten (`transactional.id.expiration.ms`).
+/// An id that is unused for this long is deleted (`transactional.id.expiration.ms`).
 const EXPIRY: Duration = Duration::from_secs(7 * 24 * 3_600);
-/// Bytes of ids that one coordinator keeps, each counted with what else it takes: above a million short ones on all of them.
+/// The memory limit for the ids of one coordinator, including their overhead. All coordinators together hold over a million short ids.
 const BYTES_MAX: usize = 16 << 20;
 const ID_BYTES: usize = 400;
-/// Records gather up to so many bytes in a batch.
+/// Records accumulate up to this many bytes per batch.
 const BATCH_BYTES: usize = 256 << 10;
-/// Ids that are looked at in one go.
+/// The number of ids processed at a time.
 const IDS_AT_ONCE: usize = 256;
 
-/// Names a wish until it is answered.
+/// Identifies a request until it gets its response.
 pub(super) type Ticket = u64;
 
 /// A batch for the coordinator's partition.
 #[derive(Debug)]
 pub struct Append {
-    /// To be named when it is committed, or when nobody knows.
+    /// Identifies the append when its result is reported.
     pub number: u64,
     pub batch: Bytes,
 }
@@ -51,21 +51,21 @@ pub struct Delivery {
     pub(super) id: Name,
     pub partition: PartitionId,
     pub marker: Marker,
-    /// When this coordinator has sent it first.
+    /// When this coordinator first sent the marker.
     pub since: Mono,
 }
 
-/// Answers for the ids of one partition. After every `handle` call, [`work`](Self::work) and the `poll` methods say what to do.
+/// Manages the ids of one partition. After every `handle` call, [`work`](Self::work) and the `poll` methods determine what to do.
 #[derive(Debug)]
 pub struct Coordinator {
     epoch: LeaderEpoch,
     ids: BTreeMap<Name, Entry>,
     bytes: usize,
-    /// Ids about which something may have to be done,
+    /// The ids that may have work to do now.
     touched: BTreeSet<Name>,
-    /// and when others have something.
+    /// The deadlines of the other ids.
     timers: BTreeSet<(Mono, Name)>,
-    /// Records for the next batch, with the ids whose changes they are.
+    /// The records for the next batch, with the ids that they change.
     gathering: Option<(BatchBuilder, Vec<(Name, u32)>)>,
     in_flight: BTreeMap<u64, Vec<(Name, u32)>>,
     appended: u64,
@@ -75,23 +75,23 @@ pub struct Coordinator {
 
 #[derive(Debug, Default)]
 struct Entry {
-    /// What the log says, and where; but that it has ended everywhere is known here first.
+    /// The logged state and its offset. Only a transaction's completion is set here before it is logged.
     logged: Option<(Transaction, Offset)>,
-    /// What it is to say next; nothing where the id is to be forgotten.
+    /// The next state to log. `Some(None)` deletes the id.
     change: Option<Option<Transaction>>,
     is_being_written: bool,
     asked: VecDeque<Asked>,
-    /// Partitions that are not known to have their markers,
+    /// The partitions that are not known to have their markers.
     unmarked: BTreeSet<PartitionId>,
-    /// and those of them to which none is on its way.
+    /// The unmarked partitions that have no marker in flight.
     unsent: BTreeSet<PartitionId>,
-    /// When the log began to say what it does, as far as this coordinator knows.
+    /// When the logged state took effect, as far as this coordinator knows.
     since: Mono,
-    /// Not before then is the log or a partition asked again, and for so long it was put off last.
+    /// The earliest time for the next retry of an append or marker, and the last backoff.
     retry: (Mono, Duration),
-    /// When it is to be logged that its transaction has ended everywhere.
+    /// When to log that the transaction has completed in all partitions.
     completion_due: Option<Mono>,
-    /// When its transaction times out, or the id expires.
+    /// When the transaction times out or the id expires.
     over_at: Option<Mono>,
     timer: Option<Mono>,
 }
@@ -101,7 +101,7 @@ struct Asked {
     ticket: Ticket,
     wish: Wish,
     until: Mono,
-    /// The change under way grants it.
+    /// The change in progress grants this request.
     is_granted: bool,
 }
 
@@ -114,7 +114,7 @@ impl Entry {
         self.change.is_none() && self.unmarked.is_empty()
     }
 
-    /// The log says that from now on.
+    /// Sets the logged state.
     fn set_logged(&mut self, now: Now, logged: Option<(Transaction, Offset)>) {
         self.logged = logged;
         (self.since, self.retry, self.completion_due) = (now.mono, (now.mono, Duration::ZERO), None);
@@ -144,7 +144,7 @@ impl Entry {
         }
     }
 
-    /// What is said to a wish that holds.
+    /// Returns the response to a granted request.
     fn granted(&self, now: TimestampMs, id: &str, epoch: LeaderEpoch, wish: &Wish) -> Answer {
         let Some((known, offset)) = &self.logged else { return Code::UnknownId.into() };
         match wish {
@@ -156,7 +156,7 @@ impl Entry {
         }
     }
 
-    /// Further partitions that wait for the same transaction go into the same record.
+    /// Merges queued requests that add partitions to the same transaction into the same record.
     fn enrol_others(&mut self, next: &mut Transaction) {
         let mut count = next.partition_count();
         for asked in self.asked.iter_mut().skip(1) {
@@ -173,7 +173,7 @@ impl Entry {
         }
     }
 
-    /// When something is to be done although nothing happens.
+    /// Returns when the entry next has work of its own to do.
     fn deadline(&self, now: Mono) -> Option<Mono> {
         let is_put_off = self.change.is_some() && !self.is_being_written || !self.unsent.is_empty();
         let lacks_id = self.is_free() && !self.asked.is_empty();
@@ -188,7 +188,7 @@ impl Entry {
     }
 }
 
-/// Refuses what can be no transactional id.
+/// Rejects an invalid transactional id.
 pub fn check_id(id: &str) -> Result<(), Answer> {
     let problem = || Some("a transactional id has 1 to 32,767 bytes".to_owned());
     if (1..=record::ID_BYTES_MAX).contains(&id.len()) {
@@ -198,14 +198,14 @@ pub fn check_id(id: &str) -> Result<(), Answer> {
     }
 }
 
-/// When `span` has passed since `time`. However far clocks are apart, that is no more than `span` from now.
+/// Returns when `span` will have passed since `time`. Whatever the clock skew, that is at most `span` from now.
 fn after(now: Now, time: TimestampMs, span: Duration) -> Mono {
     let passed_ms = u64::try_from(now.wall.get().saturating_sub(time.get())).unwrap_or(0);
     now.mono + span.saturating_sub(Duration::from_millis(passed_ms))
 }
 
 impl Coordinator {
-    /// One that leads its partition in `epoch`, and has yet to [read](Self::handle_batch) it.
+    /// Creates a coordinator that leads its partition in `epoch` and has yet to [load](Self::handle_batch) it.
     pub fn new(epoch: LeaderEpoch) -> Self {
         Self {
             epoch,
@@ -221,12 +221,12 @@ impl Coordinator {
         }
     }
 
-    /// Memory that its ids take, about, in bytes.
+    /// Returns the approximate memory used by the ids, in bytes.
     pub const fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// The next batch of its partition, before it is asked anything. Whether all its records can be read.
+    /// Loads the next batch of the partition, before any request is handled. Returns whether all its records could be decoded.
     pub fn handle_batch(&mut self, now: Now, batch: &[u8]) -> Result<bool, BatchError> {
         for found in RecordReader::new(batch, 0)?.records() {
             let found = found?;
@@ -243,10 +243,10 @@ impl Coordinator {
         Ok(true)
     }
 
-    /// Somebody wants something of an id. Every ticket is answered once.
+    /// Handles a request for an id. Every ticket gets exactly one response.
     pub fn handle(&mut self, now: Now, ticket: Ticket, id: &str, wish: Wish) {
         let entry = self.ids.get(id);
-        // The log says so, whatever comes of what is being written: its markers will go there.
+        // The enrolment is logged, so these partitions will get markers whatever happens to the change in progress.
         let is_enrolled = |known: &Transaction| matches!(&wish, Wish::Enrol { holder, topics, .. } if *holder == known.holder && known.has(topics));
         let answer = match entry {
             _ if let Err(refusal) = check_id(id) => refusal,
@@ -255,7 +255,7 @@ impl Coordinator {
             }
             None if matches!(wish, Wish::Init { .. }) && self.bytes >= BYTES_MAX => {
                 let problem =
-                    "the coordinator has no room for further transactional ids; use the same ones again";
+                    "the coordinator has no capacity for more transactional ids; reuse existing ones";
                 Answer::Refused(Code::Unavailable, Some(problem.to_owned()))
             }
             _ => {
@@ -266,7 +266,7 @@ impl Coordinator {
         self.answers.push_back((ticket, answer));
     }
 
-    /// Its ids, or those whose transactions have not ended everywhere.
+    /// Describes all ids or, with `only_open`, those whose transactions have not completed in all partitions.
     pub fn list(&self, now: TimestampMs, only_open: bool) -> Vec<TransactionDescription> {
         let described = self.ids.iter().filter_map(|(id, entry)| {
             let known = entry.known().filter(|known| !only_open || known.state.is_open())?;
@@ -275,7 +275,7 @@ impl Coordinator {
         described.collect()
     }
 
-    /// A batch is committed at this offset; or it was refused, or nobody knows.
+    /// Handles the result of an append: committed at `base_offset`, or `None` if it failed or its outcome is unknown.
     pub fn handle_appended(&mut self, now: Now, number: u64, base_offset: Option<Offset>) {
         for (id, place) in self.in_flight.remove(&number).unwrap_or_default() {
             let Some(entry) = self.ids.get_mut(&id) else { continue };
@@ -295,7 +295,8 @@ impl Coordinator {
         }
     }
 
-    /// A partition has its marker for good, or is gone; or that is not known.
+    /// Handles the result of sending a marker. `is_marked` means that the partition has it durably or was deleted; otherwise the outcome is
+    /// unknown.
     pub fn handle_delivered(&mut self, now: Mono, delivery: Delivery, is_marked: bool) {
         let Delivery { id, partition, .. } = delivery;
         let Some(entry) = self.ids.get_mut(&id) else { return };
@@ -308,7 +309,7 @@ impl Coordinator {
         self.touched.insert(id);
     }
 
-    /// When it has something to do by itself.
+    /// Returns when the coordinator next has work of its own to do.
     pub fn deadline(&self) -> Option<Mono> {
         if self.touched.is_empty() && self.answers.is_empty() {
             self.timers.first().map(|(at, _)| *at)
@@ -317,7 +318,7 @@ impl Coordinator {
         }
     }
 
-    /// Goes on with some ids about which something is to be done.
+    /// Processes some of the ids that have work to do.
     pub fn work(&mut self, now: Now, new_id: NewId<'_>) {
         for _ in 0..IDS_AT_ONCE {
             let due = self.timers.first().filter(|(at, _)| *at <= now.mono).map(|(_, id)| id.clone());
@@ -345,7 +346,7 @@ impl Coordinator {
         }
     }
 
-    /// Answers what can be, up to the next change.
+    /// Responds to the queued requests, up to the first one that needs a change.
     fn decide(&mut self, now: Now, id: &Name, entry: &mut Entry, new_id: NewId<'_>) {
         let is_over = entry.is_free() && entry.over_at.is_some_and(|at| at <= now.mono);
         if let Some(known) = entry.known().filter(|known| is_over && known.state == State::Ongoing) {
@@ -387,12 +388,12 @@ impl Coordinator {
         }
     }
 
-    /// Gives the log and partitions what they lack.
+    /// Issues the outstanding appends and markers.
     fn carry_out(&mut self, now: Now, id: &Name, entry: &mut Entry) {
         if entry.change.is_some() {
             entry.completion_due = None;
         } else if entry.completion_due.take_if(|at| *at <= now.mono).is_some() {
-            // Once: behind a later change it would take that back.
+            // Log the completion only once: a retry after a later change would undo that change.
             record::append(&mut self.gathering().0, now.wall, id, entry.known());
         }
         if entry.retry.0 > now.mono {
@@ -421,7 +422,7 @@ impl Coordinator {
         self.gathering.get_or_insert_with(|| (BatchBuilder::new(Codec::None), Vec::new()))
     }
 
-    /// The next batch for the log. It is appended at once or not at all.
+    /// Returns the next batch for the log. It must be appended immediately or not at all.
     pub fn poll_append(&mut self) -> Option<Append> {
         let (builder, changes) = self.gathering.take()?;
         self.appended += 1;
@@ -429,23 +430,23 @@ impl Coordinator {
         Some(Append { number: self.appended, batch: builder.finish().expect("it has records, and few") })
     }
 
-    /// The next marker to be sent.
+    /// Returns the next marker to send.
     pub fn poll_delivery(&mut self) -> Option<Delivery> {
         self.deliveries.pop_front()
     }
 
-    /// The next answer.
+    /// Returns the next response.
     pub fn poll_answer(&mut self) -> Option<(Ticket, Answer)> {
         self.answers.pop_front()
     }
 
-    /// Another one answers from now on: what is to be said to all who wait.
+    /// Closes the coordinator because another one takes over. Returns the responses for all waiting requests.
     pub fn close(self) -> impl Iterator<Item = (Ticket, Answer)> {
         let waiting = self.ids.into_values().flat_map(|entry| entry.asked);
         self.answers.into_iter().chain(waiting.map(|asked| (asked.ticket, Code::NotLeader.into())))
     }
 
-    /// What is kept of an id, to which something happens.
+    /// Returns the entry of an id, creating it if necessary, and marks it as having work to do.
     fn touch(&mut self, id: &str) -> &mut Entry {
         let name = self.ids.get_key_value(id).map(|(name, _)| name.clone());
         let name = name.unwrap_or_else(|| {

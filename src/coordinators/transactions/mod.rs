@@ -1,14 +1,14 @@
-//! Transactions: records in many partitions, and offsets of groups, that count all or not at all. Logic without IO.
+//! Transactions: records in many partitions and offsets of groups that take effect atomically. Logic without IO.
 //!
 //! Must never import: sockets, files, clocks, randomness, threads, or the messages of Kafka's protocol.
 //!
-//! A `Coordinator` answers for the transactional ids of one partition of the topic `__transaction_state`, and lives where that is led.
-//! An outcome is fixed once it stands there. Then markers go to all partitions of the transaction, again and again until each has one;
-//! whoever coordinates next reads the log and sends them once more. What a partition makes of them is in
-//! [`ringmain_shard::partition::transactions`].
+//! A `Coordinator` manages the transactional ids of one partition of the topic `__transaction_state` and runs on that partition's leader.
+//! An outcome is final once it is logged there. Markers are then sent to all partitions of the transaction, with retries until each has
+//! one; the next coordinator reads the log and sends them again. [`ringmain_shard::partition::transactions`] describes how a partition
+//! handles them.
 //!
-//! Reading order: `transaction` (what is kept of an id), `rules` (what a wish makes of that), `record` (how it stands in the log),
-//! `coordinator` (when), `host` (a shard, its coordinators, and how questions find them).
+//! Reading order: `transaction` (the state of an id), `rules` (how a request changes it), `record` (the record format), `coordinator`
+//! (scheduling), `host` (a shard, its coordinators, and request routing).
 
 pub mod coordinator;
 mod record;
@@ -24,13 +24,14 @@ pub use transaction::State;
 /// A transactional id.
 type Name = Arc<str>;
 
-/// The longest timeout that a producer may ask for unless the broker is configured otherwise: Kafka's `transaction.max.timeout.ms`.
+/// The default for the maximum timeout that a producer may request: Kafka's `transaction.max.timeout.ms`.
 pub const TIMEOUT_MAX_DEFAULT: Duration = Duration::from_secs(15 * 60);
 
-/// Which of the topic's `partitions` keeps a transactional id, as Kafka has it: by the hash of a Java string.
+/// Returns which of the transactions topic's `partitions` stores a transactional id. As in Kafka, it is derived from the Java hash code of
+/// the id.
 ///
 /// # Panics
-/// When `partitions` is 0.
+/// Panics if `partitions` is 0.
 pub fn partition_of(id: &str, partitions: u32) -> u32 {
     let hash = |hash: i32, unit: u16| hash.wrapping_mul(31).wrapping_add(i32::from(unit));
     id.encode_utf16().fold(0, hash).checked_abs().unwrap_or(0).cast_unsigned() % partitions

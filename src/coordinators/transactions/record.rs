@@ -1,7 +1,7 @@
-//! Records of the topic `__transaction_state`: key and value as Kafka writes them in version 0, so that its tools read them. A record
-//! without a value forgets its id.
+//! The record format of the topic `__transaction_state`. Keys and values are Kafka's version 0, so that its tools can read them. A record
+//! without a value deletes its id.
 //!
-//! What that version has no place for stands in headers: the ids of the topics, and who the producer was before.
+//! Headers hold what that version has no fields for: the topic ids, and the producer's previous id and epoch.
 
 use bytes::{Buf, BufMut};
 use ringmain_wire::batch::{BatchBuilder, Record};
@@ -18,7 +18,7 @@ const VERSION: i16 = 0;
 const TOPIC_IDS_HEADER: &[u8] = b"topic-ids";
 const BEFORE_HEADER: &[u8] = b"before";
 
-/// Appends the record that says that of an id.
+/// Appends the record for an id's state, or a tombstone if `transaction` is `None`.
 pub(super) fn append(
     builder: &mut BatchBuilder,
     now: TimestampMs,
@@ -46,7 +46,7 @@ pub(super) fn append(
     builder.append(now, Some(&key), Some(&value), &headers);
 }
 
-/// The id that a record is about, and what it says of that; none if it cannot be read.
+/// Decodes a record into its id and state. Returns `None` if it cannot be decoded.
 pub(super) fn read(record: Record<'_>) -> Option<(Name, Option<Transaction>)> {
     let mut key = record.key?;
     key.try_get_i16().ok().filter(|version| *version == VERSION)?;

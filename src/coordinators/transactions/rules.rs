@@ -1,4 +1,4 @@
-//! What a wish makes of a transactional id that has nothing under way: Kafka's rules, for both of its protocols.
+//! The state transitions of a transactional id that has no change in progress: Kafka's rules, for both of its transaction protocols.
 
 use std::collections::BTreeMap;
 
@@ -10,30 +10,31 @@ use ringmain_wire::peer::TransactionWish as Wish;
 
 use super::transaction::{State, Transaction};
 
-/// Partitions of one transaction: all of them stand in each of its records.
+/// The maximum number of partitions in a transaction. Each of its records lists all of them.
 pub(super) const PARTITIONS_MAX: usize = 50_000;
-/// And its topics: with the longest names a record stays below 1 MiB. One that the log never takes would block its id.
+/// The maximum number of topics in a transaction. It keeps a record below 1 MiB even with the longest names; a record that the log never
+/// accepts would block its id.
 pub(super) const TOPICS_MAX: usize = 2_500;
-/// No producer is given this epoch: it is there to fence the last one that was.
+/// No producer is given this epoch. It is reserved for fencing the producer with the last usable one.
 const LAST_EPOCH: ProducerEpoch = ProducerEpoch(i16::MAX);
 
-/// What is to be done about a wish.
+/// How to handle a request.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// It holds as the id stands.
+    /// The request is granted without a change.
     Granted,
-    /// It holds once this is logged.
+    /// The request is granted once this state is logged.
     GrantedWith(Transaction),
-    /// This is logged first, and when it has ended the wish is looked at again.
+    /// This state is logged first, and the request is evaluated again once that transaction has ended.
     After(Transaction),
-    /// It takes a producer id, and there is none at hand.
+    /// The request needs a new producer id, and none is available.
     LacksId,
 }
 
-/// Gives a producer id that nobody has had, if one is at hand.
+/// Returns an unused producer id, if one is available.
 pub(super) type NewId<'a> = &'a mut dyn FnMut() -> Option<ProducerId>;
 
-/// What is to be done about `wish`, where the log says `known` of its id and all markers are written.
+/// Evaluates `wish` against `known`, the logged state of its id. All markers must have been written.
 pub(super) fn judge(
     known: Option<&Transaction>,
     wish: &Wish,
@@ -62,7 +63,8 @@ pub(super) fn judge(
     }
 }
 
-/// An ongoing transaction, aborted by its coordinator. Its producer can go on only if it is `before`, and only with another one.
+/// Returns the state of an ongoing transaction that its coordinator aborts. Its producer can continue only if it is `before`, and only with
+/// a new transaction.
 pub(super) fn fenced(known: &Transaction, before: Option<Incarnation>, now: TimestampMs) -> Transaction {
     Transaction { holder: raised(known.holder), before, ..ending(known, false, now) }
 }
@@ -91,7 +93,7 @@ const fn raised(holder: Incarnation) -> Incarnation {
     Incarnation { epoch: ProducerEpoch(holder.epoch.get().saturating_add(1)), ..holder }
 }
 
-/// Whether that is who holds the id.
+/// Checks that `holder` is the current holder of the id.
 fn check_holder(known: &Transaction, holder: Incarnation) -> Result<(), Code> {
     if holder == known.holder && holder.epoch != LAST_EPOCH {
         return Ok(());
@@ -101,7 +103,7 @@ fn check_holder(known: &Transaction, holder: Incarnation) -> Result<(), Code> {
     Err(if was_its { Code::Fenced } else { Code::UnknownProducer })
 }
 
-/// `next`, with another producer id where its epochs are used up.
+/// Grants the request with state `next`, using a new producer id if the epochs are exhausted.
 fn usable(mut next: Transaction, new_id: NewId<'_>) -> Verdict {
     if next.holder.epoch == LAST_EPOCH {
         let Some(producer) = new_id() else { return Verdict::LacksId };
@@ -110,7 +112,7 @@ fn usable(mut next: Transaction, new_id: NewId<'_>) -> Verdict {
     Verdict::GrantedWith(next)
 }
 
-/// Who asks once more is told who it has become.
+/// Grants a retried request, so that the producer learns its current id and epoch.
 fn repeated(known: &Transaction, new_id: NewId<'_>) -> Verdict {
     if known.holder.epoch == LAST_EPOCH { usable(known.clone(), new_id) } else { Verdict::Granted }
 }
@@ -169,7 +171,7 @@ fn enrol(
     }
 }
 
-/// In the older protocol, where all transactions of an incarnation have one epoch.
+/// Ends a transaction in the older protocol, in which all transactions of an incarnation share one epoch.
 fn end(known: &Transaction, holder: Incarnation, commits: bool, now: TimestampMs) -> Result<Verdict, Code> {
     check_holder(known, holder)?;
     match (known.state, commits) {
@@ -179,7 +181,7 @@ fn end(known: &Transaction, holder: Incarnation, commits: bool, now: TimestampMs
     }
 }
 
-/// In the newer one, where nothing of a transaction fits the next.
+/// Ends a transaction in the newer protocol, in which each transaction has its own epoch.
 fn end_epoch(
     known: &Transaction,
     holder: Incarnation,
@@ -198,10 +200,10 @@ fn end_epoch(
     if commits && known.state != State::Ongoing {
         return Err(Code::InvalidState);
     }
-    // Its producer cannot know whether a batch has begun it: an abort raises the epoch in any case.
+    // The producer cannot know whether a batch has begun the transaction, so an abort always raises the epoch.
     let started = if known.state == State::Ongoing { known.started } else { now };
     let next =
         Transaction { holder: raised(holder), before: Some(holder), started, ..ending(known, commits, now) };
-    // The markers name the old producer id. Then it is as if the producer asked once more.
+    // If the epochs are exhausted, the markers must use the old producer id. Afterwards the request is handled like a retry.
     Ok(if next.holder.epoch == LAST_EPOCH { Verdict::After(next) } else { Verdict::GrantedWith(next) })
 }

@@ -1,29 +1,29 @@
-//! What is kept of a transactional id: who holds it, and how its last transaction stands.
+//! The state of a transactional id: its holder and the status of its last transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_wire::ids::{PartitionId, PartitionIndex, TimestampMs, TopicId};
 use ringmain_wire::native::transactions::{Incarnation, TransactionDescription, TransactionTopic};
 
-/// How far a transaction is, with Kafka's numbers.
+/// The state of a transaction, with Kafka's numbering.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// Its producer has begun none yet.
+    /// The producer has not begun a transaction yet.
     Empty = 0,
-    /// It has partitions, and no outcome.
+    /// The transaction has partitions but no outcome yet.
     Ongoing = 1,
-    /// It is committed, and markers are on their way.
+    /// The transaction is committed, and markers are being written.
     PrepareCommit = 2,
-    /// It is aborted, and markers are on their way.
+    /// The transaction is aborted, and markers are being written.
     PrepareAbort = 3,
-    /// All its partitions know that it is committed.
+    /// All partitions have their commit markers.
     CompleteCommit = 4,
-    /// All its partitions know that it is aborted.
+    /// All partitions have their abort markers.
     CompleteAbort = 5,
 }
 
 impl State {
-    /// By their numbers.
+    /// All states, indexed by number.
     pub const ALL: [Self; 6] = [
         Self::Empty,
         Self::Ongoing,
@@ -33,7 +33,7 @@ impl State {
         Self::CompleteAbort,
     ];
 
-    /// As Kafka calls it.
+    /// Returns Kafka's name for the state.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -49,7 +49,7 @@ impl State {
         matches!(self, Self::PrepareCommit | Self::PrepareAbort)
     }
 
-    /// Whether readers may be waiting for it.
+    /// Returns whether consumers may be waiting for the transaction to complete.
     pub(super) const fn is_open(self) -> bool {
         self.is_ending() || matches!(self, Self::Ongoing)
     }
@@ -59,13 +59,13 @@ impl State {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Transaction {
     pub(super) holder: Incarnation,
-    /// Who the same producer was before the last change: it may not have heard of that.
+    /// The producer's id and epoch before the last change, in case it missed the response.
     pub(super) before: Option<Incarnation>,
     pub(super) timeout_ms: u32,
     pub(super) state: State,
-    /// With their names.
+    /// The transaction's topics, each with its name and partitions.
     pub(super) topics: BTreeMap<TopicId, (String, BTreeSet<PartitionIndex>)>,
-    /// When it got its first partition; -1 while it has had none.
+    /// When the transaction got its first partition; -1 if it has had none.
     pub(super) started: TimestampMs,
     pub(super) updated: TimestampMs,
 }
@@ -80,7 +80,7 @@ impl Transaction {
         self.topics.values().map(|(_, indexes)| indexes.len()).sum()
     }
 
-    /// Whether it is under way, and has all of these.
+    /// Returns whether the transaction is ongoing and includes all of these partitions.
     pub(super) fn has(&self, topics: &[TransactionTopic]) -> bool {
         let has = |topic: &TransactionTopic| {
             let held = self.topics.get(&topic.id);
@@ -96,14 +96,14 @@ impl Transaction {
         }
     }
 
-    /// All its partitions have their markers.
+    /// Marks the transaction as complete, once all its partitions have their markers.
     pub(super) fn complete(&mut self) {
         self.state =
             if self.state == State::PrepareCommit { State::CompleteCommit } else { State::CompleteAbort };
         self.topics.clear();
     }
 
-    /// For people; of one that is ending, only the partitions are told that are still `unmarked`.
+    /// Describes the transaction for users. While it is ending, only the partitions that are still `unmarked` are listed.
     pub(super) fn describe(
         &self,
         id: &str,

@@ -1,4 +1,4 @@
-//! `/session`: people at the console log in and out, and see who they are.
+//! `/session`: lets console users log in, log out and see who they are logged in as.
 
 use std::sync::Arc;
 
@@ -19,14 +19,14 @@ use crate::problem::Problem;
 use crate::server::Sender;
 use crate::traffic::now;
 
-/// Where that is. Browsers send the cookie to whatever lies beside it.
+/// The endpoint's path. Browsers send the cookie to all sibling paths.
 pub(crate) const PATH: &str = "/session";
 
 pub(super) fn route() -> MethodRouter<Arc<App>> {
     get(tell).post(log_in).delete(log_out)
 }
 
-/// Who is asking.
+/// Responds with the caller's identity.
 async fn tell(State(app): State<Arc<App>>, By(caller): By, headers: HeaderMap) -> Response {
     let has_session = app.logins.sessions.find(now(), &headers).is_some();
     let can_log_in = app.logins.are_possible();
@@ -39,7 +39,7 @@ async fn log_in(
     request: Request,
 ) -> Result<Response, Problem> {
     check_is_of_console(request.headers())?;
-    // A proxy may have taken the encryption away.
+    // A proxy may have terminated TLS.
     let origin = request.headers().get(ORIGIN).and_then(|origin| origin.to_str().ok());
     let is_encrypted = sender.is_encrypted || origin.is_some_and(|origin| origin.starts_with("https://"));
     let login: Basic = command(request).await?;

@@ -1,4 +1,4 @@
-//! The console: pages that lie in the binary and load nothing from elsewhere.
+//! Serves the web console. Its pages are embedded in the binary and load nothing from elsewhere.
 
 mod login;
 mod sessions;
@@ -16,7 +16,7 @@ pub(super) use self::sessions::Sessions;
 use super::App;
 use super::coding::has;
 
-/// A file: its path, its type, and what is in it.
+/// An embedded file: its path, media type and contents.
 struct File(&'static str, &'static str, &'static str);
 
 const HTML: &str = "text/html; charset=utf-8";
@@ -37,17 +37,17 @@ const FILES: &[File] = &[
     File("/console/topics.js", SCRIPT, include_str!("topics.js")),
 ];
 
-/// Scripts, styles and answers of this gateway only; and no other page may show these in a frame.
+/// Allows scripts, styles and requests only from this gateway, and forbids other pages to frame the console.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-/// All files.
+/// Returns the router for the console's files and login.
 pub(super) fn router() -> Router<Arc<App>> {
     let files = FILES.iter().fold(Router::new(), |router, file| router.route(file.0, get(give)));
     files.route(login::PATH, login::route())
 }
 
-/// Whether something is there for people who have not logged in: the page on which they do, and the way to do it.
+/// Returns whether the request is allowed without a login: the console's files and the login endpoint.
 pub(super) fn is_for_anybody(request: &Request) -> bool {
     let path = request.uri().path();
     FILES.iter().any(|file| file.0 == path)
@@ -64,7 +64,7 @@ async fn give(uri: Uri, headers: HeaderMap) -> Response {
         (CONTENT_TYPE, (*content_type).to_owned()),
         (CONTENT_SECURITY_POLICY, POLICY.to_owned()),
         (REFERRER_POLICY, "no-referrer".to_owned()),
-        // Another version of the broker may answer next time.
+        // Another version of the broker may serve the next request.
         (CACHE_CONTROL, "no-cache".to_owned()),
         (ETAG, tag),
     ];

@@ -1,4 +1,4 @@
-//! Logins at the console. Browsers send no password with event streams, so a cookie stands for it.
+//! Console sessions. Browsers send no password with event streams, so a cookie replaces it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,17 +12,17 @@ use tokio::time::Instant;
 
 use crate::passwords::Slot;
 
-/// For how long a login is known.
+/// The lifetime of a session.
 const KNOWN_FOR: Duration = Duration::from_hours(12);
-/// Logins that are known; of more, the oldest goes.
+/// Maximum number of sessions. Beyond it, the oldest is evicted.
 const SESSIONS_MAX: usize = 1_000;
-/// Of one user.
+/// Maximum number of sessions per user.
 const SESSIONS_EACH: usize = 20;
 
-/// Everybody who has logged in at the console and not out again. Kept in memory alone: a restart ends all.
+/// All open console sessions. They are kept only in memory, so a restart ends them.
 #[derive(Debug)]
 pub(crate) struct Sessions {
-    /// Another name for each start: browsers send cookies to all ports of a host, and other nodes may have theirs there.
+    /// The cookie name, which differs for each run: browsers send cookies to all ports of a host, where other nodes may listen.
     cookie: String,
     open: Mutex<Open>,
 }
@@ -30,15 +30,15 @@ pub(crate) struct Sessions {
 #[derive(Debug)]
 struct Open {
     tokens: Nonces,
-    /// By what stands in the cookie.
+    /// Sessions by cookie token.
     sessions: BTreeMap<String, Session>,
 }
 
-/// Somebody who has logged in.
+/// The session of a logged-in user.
 #[derive(Clone, Debug)]
 pub(crate) struct Session {
     pub user: Arc<str>,
-    /// Whether his password is still the same.
+    /// The cached password check, used to detect a password change.
     pub(crate) password: Slot,
     until: Instant,
 }
@@ -54,11 +54,11 @@ impl Sessions {
         Self { cookie: format!("ringmain-{number:016x}"), open: Mutex::new(open) }
     }
 
-    /// Somebody has logged in. Gives the cookie; `is_encrypted`: his browser may only send it so.
+    /// Starts a session and returns its cookie. With `is_encrypted`, the browser may send it only over TLS.
     pub(crate) fn begin(&self, now: Instant, user: Arc<str>, password: Slot, is_encrypted: bool) -> String {
         let mut open = self.lock();
         open.sessions.retain(|_, session| now < session.until);
-        // Nobody who logs in again and again logs others out.
+        // A user who logs in repeatedly must not evict other users' sessions.
         let own = open.sessions.values().filter(|session| session.user == user);
         let has_many = own.count() >= SESSIONS_EACH;
         if has_many || open.sessions.len() >= SESSIONS_MAX {
@@ -73,21 +73,21 @@ impl Sessions {
         self.cookie(&token, KNOWN_FOR, is_encrypted)
     }
 
-    /// Who has logged in with the cookie that these headers have, if anybody.
+    /// Returns the session for the cookie in these headers, if any.
     pub(crate) fn find(&self, now: Instant, headers: &HeaderMap) -> Option<Session> {
         let open = self.lock();
         let mut sessions = self.tokens(headers).filter_map(|token| open.sessions.get(token));
         sessions.find(|session| now < session.until).cloned()
     }
 
-    /// He has logged out, or is no longer who he was. Gives a cookie that takes the place of his, and is gone at once.
+    /// Ends a session after a logout or a change of credentials. Returns a replacement cookie that expires immediately.
     pub(crate) fn end(&self, headers: &HeaderMap) -> String {
         let mut open = self.lock();
         self.tokens(headers).for_each(|token| drop(open.sessions.remove(token)));
         self.cookie("", Duration::ZERO, false)
     }
 
-    /// Without a path, browsers send it to all that lies where the console does, also where a proxy has put that.
+    /// Formats the cookie. Without a path, browsers send it to everything under the console's location, even behind a proxy that moves it.
     fn cookie(&self, token: &str, known_for: Duration, is_encrypted: bool) -> String {
         let (name, seconds) = (&self.cookie, known_for.as_secs());
         let secure = if is_encrypted { "; Secure" } else { "" };

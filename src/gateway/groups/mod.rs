@@ -1,4 +1,4 @@
-//! Consumer groups over HTTP: with the verbs of the command line, and for programs that read topic by topic.
+//! The consumer group routes: those that mirror the CLI's commands, and those for programs that read topic by topic.
 
 mod progress;
 
@@ -25,22 +25,25 @@ use super::messages::place::start_of;
 use super::problem::Problem;
 use super::query::{Parameter, Query};
 
-/// Those of `GET /v1/groups`.
-pub(super) const LIST: &[Parameter] =
-    &[Parameter { name: "prefix", what: "Only groups whose names begin so.", schema: String::schema }];
+/// The query parameters of `GET /v1/groups`.
+pub(super) const LIST: &[Parameter] = &[Parameter {
+    name: "prefix",
+    what: "Only groups whose names have this prefix.",
+    schema: String::schema,
+}];
 
 requests! {
-    /// Where a group is to go on; its consumers have to be stopped first.
+    /// The position to move a group to; its consumers must be stopped first.
     struct GroupSeek {
-        /// start, end, an offset, or with a minus sign so many records before the end.
+        /// start, end, an offset, or a negative number of records before the end.
         to: Option<String>,
-        /// Instead of that the first record of this time.
+        /// Alternatively, the first record at or after this time.
         time_ms: Option<i64>,
-        /// Only in this topic, also where the group has read nothing yet.
+        /// Only in this topic, even if the group has not read it yet.
         topic: Option<String>,
         /// Only in these partitions of the topic.
         partitions: Option<Vec<u32>>,
-        /// Only say where it would go on.
+        /// Only report the new offsets.
         dry_run: Option<bool>,
     }
 }

@@ -1,4 +1,4 @@
-//! How far a group is in one topic, for programs that poll: `…/consumers/{group}/offsets`.
+//! A group's committed offsets in one topic, for programs that poll: `…/consumers/{group}/offsets`.
 
 use std::sync::Arc;
 
@@ -19,10 +19,10 @@ use crate::messages::Reader;
 use crate::problem::Problem;
 
 requests! {
-    /// How far a group is in a partition: either the record that it has worked through last, or the next one.
+    /// A group's position in a partition: either the last processed record or the next one.
     struct Progress {
         partition: u32,
-        /// The offset of the last record that was worked through.
+        /// The offset of the last processed record.
         offset: Option<i64>,
         /// The offset of the next record to be read, as Kafka's clients commit it.
         next: Option<i64>,
@@ -30,16 +30,16 @@ requests! {
 }
 
 answers! {
-    /// How far a group is in a partition.
+    /// A group's position in a partition.
     struct ProgressDocument {
         partition: u32,
-        /// The last record that was worked through; -1 where the group begins with the first.
+        /// The last processed record; -1 if the group starts with the first.
         offset: i64,
         /// The record that is read next.
         next: i64,
     }
 
-    /// How far a group is in a topic.
+    /// A group's positions in a topic.
     struct CommittedDocument {
         offsets: Vec<ProgressDocument>,
     }
@@ -101,7 +101,7 @@ pub(crate) async fn committed(
     At((topic, group)): At<(String, String)>,
     watching: Watching,
 ) -> Result<Response, Problem> {
-    // Who watches only shows it.
+    // A client that watches only displays the offsets, so it does not count as a reader.
     let reads_on = !watching.0;
     live::answer(app, by, watching, move |caller| {
         let (topic, group) = (topic.clone(), group.clone());

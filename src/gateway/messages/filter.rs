@@ -1,20 +1,20 @@
-//! Which records are wanted, by what they hold.
+//! Filters records by their contents.
 
 use ringmain_client::Record;
 
 use crate::query::Query;
 
-/// What a record has to hold; nothing where nothing was asked for.
+/// The substrings that a record must contain. An empty filter matches every record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Filter {
     key: Option<Vec<u8>>,
     value: Option<Vec<u8>>,
-    /// A header's name, and what its value has to hold.
+    /// A header's name, and a substring that its value must contain.
     header: Option<(Vec<u8>, Vec<u8>)>,
 }
 
 impl Filter {
-    /// From the parameters `key`, `value` and `header`.
+    /// Builds the filter from the parameters `key`, `value` and `header`.
     pub(super) fn of(query: &Query) -> Self {
         let bytes = |name| query.text(name).map(|text| text.as_bytes().to_vec());
         let header = query.text("header").map(|text| {
@@ -24,7 +24,7 @@ impl Filter {
         Self { key: bytes("key"), value: bytes("value"), header }
     }
 
-    /// Whether a record holds all of it.
+    /// Returns whether a record matches all conditions.
     pub(super) fn takes(&self, record: &Record) -> bool {
         let holds = |field: Option<&[u8]>, wanted: &Option<Vec<u8>>| {
             wanted.as_ref().is_none_or(|wanted| field.is_some_and(|field| contains(field, wanted)))

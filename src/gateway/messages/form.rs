@@ -1,4 +1,4 @@
-//! From the body of a request to the records in it.
+//! Parses the records in a request body.
 
 use core::fmt;
 use std::collections::BTreeMap;
@@ -15,24 +15,24 @@ use serde_json::{Value, json};
 use crate::body::{not_understood, object};
 use crate::problem::Problem;
 
-/// Records in one request.
+/// Maximum number of records in one request.
 const RECORDS_MAX: usize = 10_000;
-/// One more is enough to see that there are too many: small ones take ten times the memory of their text.
+/// Parsing one more is enough to detect too many. Small records take ten times the memory of their text.
 const RECORDS_TAKEN: usize = RECORDS_MAX + 1;
 
-/// How the records of a body are written.
+/// The format of the records in a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Form {
     /// A JSON object: a record, or a list of them.
     Json,
-    /// A JSON object a line, each a record.
+    /// One JSON object per line, each a record.
     Lines,
     /// The body is the value of one record.
     Value,
 }
 
 impl Form {
-    /// By the type of the body. Without one, and as curl sends what it is told with `-d`, it is JSON.
+    /// Returns the format for a content type. No content type, and the default of `curl -d`, mean JSON.
     pub(super) fn of(content_type: Option<&str>) -> Self {
         let essence =
             content_type.map(|content_type| content_type.split(';').next().unwrap_or_default().trim());
@@ -57,9 +57,9 @@ pub(crate) struct NewRecord {
 /// The records of a body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Records {
-    /// One, answered by where it is.
+    /// One record; the response is its position.
     One(NewRecord),
-    /// Several, answered by a list.
+    /// Several records; the response is a list.
     Many(Vec<NewRecord>),
 }
 
@@ -111,7 +111,7 @@ struct Base64 {
     base64: String,
 }
 
-/// The records of a list, as far as they are looked at: it may have millions that say nothing.
+/// The first records of a list. The rest is not kept, since a list may hold millions of empty ones.
 struct Listed<'a>(Vec<&'a RawValue>);
 
 impl<'de: 'a, 'a> Deserialize<'de> for Listed<'a> {
@@ -131,7 +131,7 @@ impl<'de> Visitor<'de> for ListVisitor {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut records: A) -> Result<Self::Value, A::Error> {
         let mut taken = Vec::new();
-        // The rest has to be JSON, too.
+        // The rest must still be valid JSON.
         while let Some(record) = records.next_element()? {
             if taken.len() < RECORDS_TAKEN {
                 taken.push(record);
@@ -141,16 +141,16 @@ impl<'de> Visitor<'de> for ListVisitor {
     }
 }
 
-/// A null that is there is told from a field that is not.
+/// Distinguishes an explicit null from a missing field.
 fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<&'de RawValue>, D::Error> {
     <&RawValue>::deserialize(deserializer).map(Some)
 }
 
 impl Records {
-    /// Reads a body that is JSON.
+    /// Parses a JSON body.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Returns what is wrong with the body.
     pub(super) fn from_json(body: &[u8]) -> Result<Self, Problem> {
         let Object { messages, key, value, headers, partition, timestamp_ms } = object(body)?;
         let Some(Listed(messages)) = messages else {
@@ -172,10 +172,10 @@ impl Records {
         Self::many(records.collect::<Result<_, _>>()?)
     }
 
-    /// Reads a body with an object a line; empty lines are none.
+    /// Parses a body with one object per line, skipping empty lines.
     ///
     /// # Errors
-    /// What is wrong with it, and in which line.
+    /// Returns what is wrong with the body, and in which line.
     pub(super) fn from_lines(body: &[u8]) -> Result<Self, Problem> {
         let lines = body.split(|&byte| byte == b'\n').enumerate();
         let lines = lines.filter(|(_, line)| !line.trim_ascii().is_empty()).take(RECORDS_TAKEN);
@@ -197,7 +197,7 @@ impl Records {
         }
     }
 
-    /// All of them in order.
+    /// Returns all records in order.
     pub(super) fn as_slice(&self) -> &[NewRecord] {
         match self {
             Self::One(record) => std::slice::from_ref(record),
@@ -205,7 +205,7 @@ impl Records {
         }
     }
 
-    /// The same, to be changed.
+    /// Returns all records in order, mutably.
     pub(super) fn as_mut_slice(&mut self) -> &mut [NewRecord] {
         match self {
             Self::One(record) => std::slice::from_mut(record),
@@ -213,7 +213,7 @@ impl Records {
         }
     }
 
-    /// What [`Records::from_json`] takes.
+    /// Returns the schema of the input of [`Records::from_json`].
     pub(crate) fn schema() -> Value {
         let bytes = json!({
             "description": "Text; {\"base64\": …} for bytes; any other JSON is stored as it is written; null for none.",
@@ -282,7 +282,7 @@ impl Record<'_> {
     }
 }
 
-/// The bytes that a piece of JSON stands for: text, base64, or itself.
+/// Returns the bytes that a JSON value represents: its text, its decoded base64, or the JSON itself.
 fn bytes_of(raw: &RawValue) -> Result<Option<Vec<u8>>, Problem> {
     let text = raw.get();
     match text.as_bytes().first() {
@@ -305,7 +305,7 @@ fn bytes_of(raw: &RawValue) -> Result<Option<Vec<u8>>, Problem> {
 
 type Headers = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
-/// A list of names and values, as records are read, or an object.
+/// Parses headers: a list of names and values, as in read responses, or an object.
 fn headers_of(raw: &RawValue) -> Result<Headers, Problem> {
     let not_understood = |error: serde_json::Error| not_understood(&error);
     if raw.get().starts_with('{') {

@@ -1,4 +1,4 @@
-//! Records: produced, read and watched.
+//! The routes that produce, read and stream records.
 
 mod filter;
 mod form;

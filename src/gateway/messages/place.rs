@@ -1,4 +1,4 @@
-//! Where reading begins: which partitions, and from which record on.
+//! Resolves where a read starts: which partitions, and at which offsets.
 
 use core::ops::RangeInclusive;
 use std::collections::BTreeMap;
@@ -11,28 +11,28 @@ use ringmain_wire::ids::PartitionId;
 use crate::problem::Problem;
 use crate::query::Query;
 
-/// Partitions that one request may name, or an event.
+/// Maximum number of partitions that a request or an event id may name.
 const NAMED_MAX: usize = 1_000;
-/// Partitions that it may read where it names none: each is named in the answer.
+/// Maximum number of partitions read by a request that names none. The response lists each of them.
 const PARTITIONS_MAX: usize = 10_000;
 
-/// What a request asks for.
+/// The partitions and start positions that a request selects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Selection {
-    /// All where none are named.
+    /// `None` selects all partitions.
     partitions: Option<Vec<u32>>,
     from: From,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum From {
-    /// The same place in each.
+    /// One start position for every partition.
     Everywhere(Start),
-    /// Where a group or a reader was, or at the first record; what it has not read and is gone is passed over.
+    /// The saved positions of a group or reader, or else the first record. Unread records that were deleted are skipped.
     After(BTreeMap<u32, i64>),
 }
 
-/// A partition that is read: where reading is, and where its committed records end.
+/// The read position in a partition, and the end of its committed records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Reading {
     pub(super) next: Offset,
@@ -40,10 +40,10 @@ pub(super) struct Reading {
 }
 
 impl Selection {
-    /// From the parameters `partition`, `offset`, `time_ms` and `after`; `otherwise` where none says from where.
+    /// Parses the parameters `partition`, `offset`, `time_ms` and `after`. `otherwise` is the default start.
     ///
     /// # Errors
-    /// When they make no sense.
+    /// Returns an error if the parameters are invalid or conflict.
     pub(super) fn of(query: &Query, otherwise: Start) -> Result<Self, Problem> {
         let partitions = query.text("partition").map(|text| {
             let numbers = text.split(',').map(|number| number.trim().parse());
@@ -66,39 +66,39 @@ impl Selection {
         Ok(Self { partitions: partitions.transpose()?, from })
     }
 
-    /// Whether a request says itself from where.
+    /// Returns whether the request specifies a start position.
     pub(super) fn is_told(query: &Query) -> bool {
         ["offset", "time_ms", "after"].iter().any(|name| query.text(name).is_some())
     }
 
-    /// The same partitions, from where a group is that has committed these offsets.
+    /// Keeps the partitions, and starts at a group's committed offsets.
     #[must_use]
     pub(super) fn of_group(self, committed: BTreeMap<u32, i64>) -> Self {
         Self { from: From::After(committed), ..self }
     }
 
-    /// Goes on behind the event that a client names; `None` where that names nothing. Browsers come back by themselves, and would not any
-    /// more if they were told that records are gone.
+    /// Resumes after the event with this id. Returns `None` if the id is invalid. Deleted records are skipped, because an error would stop
+    /// browsers from reconnecting.
     pub(super) fn behind(event: &str) -> Option<Self> {
         let each = places_behind(event)?;
         Some(Self { partitions: Some(each.keys().copied().collect()), from: From::After(each) })
     }
 
-    /// The same with the partitions that were added since, from their first record on; not where some are asked for by number.
+    /// Includes partitions added since, from their first record, unless the request names its partitions.
     #[must_use]
     pub(super) fn and_added(self, query: &Query) -> Self {
         if query.text("partition").is_some() { self } else { Self { partitions: None, ..self } }
     }
 
-    /// Whether all partitions are meant, however many there are.
+    /// Returns whether all partitions are selected, including future ones.
     pub(super) const fn is_of_all(&self) -> bool {
         self.partitions.is_none()
     }
 
-    /// The places that are meant now.
+    /// Resolves the selection to current offsets.
     ///
     /// # Errors
-    /// When topic, partition or offset are not there.
+    /// Returns an error if the topic, a partition or an offset does not exist.
     pub(super) async fn find(
         &self,
         client: &Client,
@@ -107,13 +107,13 @@ impl Selection {
         let mut metadata = client.metadata(Some(vec![topic.to_owned()])).await?;
         let known = metadata.first().filter(|topic| topic.error == 0);
         let Some(known) = known else {
-            // The client has better words for it.
+            // The client produces a better error message.
             client.topic(topic).await?;
             return Err(Problem::unavailable("the topic is not known yet"));
         };
         let (id, count) = (known.id, known.partitions.len() as u32);
         if !client.topic(topic).await.is_ok_and(|known| known.id == id) {
-            // Somebody has made it anew: what the client would read is gone.
+            // The topic was recreated, so the client's cached one is gone.
             client.refreshed_topic(topic).await?;
         }
         let wanted = self.partitions.clone().unwrap_or_else(|| (0..count).collect());
@@ -150,7 +150,7 @@ impl Selection {
                 From::Everywhere(Start::Offset(offset)) => *offset,
                 From::Everywhere(time @ Start::Time(_)) => {
                     let next = client.offset_of(topic, index, *time).await?;
-                    // Records may have come since the ends were asked for.
+                    // Records may have arrived since the end offsets were fetched.
                     ends.stored_end = ends.stored_end.max(next);
                     next
                 }
@@ -162,10 +162,10 @@ impl Selection {
     }
 }
 
-/// Whether each event of a stream can name all of these places.
+/// Checks that each event id of a stream can name all of these partitions.
 ///
 /// # Errors
-/// When they are too many.
+/// Returns an error if there are too many.
 pub(super) fn check_few(places: &BTreeMap<PartitionIndex, Reading>) -> Result<(), Problem> {
     if places.len() <= NAMED_MAX {
         return Ok(());
@@ -177,7 +177,7 @@ pub(super) fn check_few(places: &BTreeMap<PartitionIndex, Reading>) -> Result<()
     Err(Problem::invalid(detail))
 }
 
-/// The next offset of each partition behind an event, as its id names them.
+/// Parses an event id into the next offset of each partition.
 fn places_behind(event: &str) -> Option<BTreeMap<u32, i64>> {
     let place = |place: &str| {
         let (partition, offset) = place.split_once(':')?;
@@ -186,7 +186,7 @@ fn places_behind(event: &str) -> Option<BTreeMap<u32, i64>> {
     event.split(',').map(place).collect()
 }
 
-/// The next record has a place in the partition, be it the one behind the last.
+/// Checks that the next offset is within the partition or just past its last record.
 fn check(
     topic: &str,
     index: PartitionIndex,
@@ -205,7 +205,7 @@ fn check(
     ))
 }
 
-/// `start`, `end`, an offset, or with a minus sign so many records before the end.
+/// Parses `start`, `end`, an offset, or a negative number of records before the end.
 pub(crate) fn start_of(text: &str) -> Result<Start, Problem> {
     match (text, text.parse::<i64>()) {
         ("start", _) => Ok(Start::Beginning),

@@ -18,13 +18,13 @@ use crate::problem::Problem;
 use crate::query::{Parameter, Query};
 use crate::{App, traffic};
 
-/// Largest body.
+/// Maximum size of a body.
 pub(crate) const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// What a header takes beside its text, which may be less.
+/// The memory that a header takes besides its text, which may be smaller.
 const HEADER_BYTES: usize = 64;
 
-/// For records that do not say it themselves.
+/// The query parameters: defaults for records that do not set these fields.
 pub(crate) const PRODUCE: &[Parameter] = &[
     Parameter { name: "key", what: "The key of records that have none in the body.", schema: String::schema },
     Parameter {
@@ -34,7 +34,7 @@ pub(crate) const PRODUCE: &[Parameter] = &[
     },
 ];
 
-/// What else says how.
+/// The request headers of this route.
 pub(crate) const HEADERS: &[Parameter] = &[Parameter {
     name: "Idempotency-Key",
     what: "Names the request, so that it is carried out once however often it is sent within an hour.",
@@ -42,20 +42,20 @@ pub(crate) const HEADERS: &[Parameter] = &[Parameter {
 }];
 
 answers! {
-    /// Where a record is.
+    /// The position of a stored record.
     struct PlaceDocument {
         partition: u32,
         /// Null where the broker no longer knows it.
         offset: Option<i64>,
     }
 
-    /// Where records are, in the order in which they were sent.
+    /// The positions of the stored records, in the order in which they were sent.
     struct PlacesDocument {
         messages: Vec<PlaceDocument>,
     }
 }
 
-/// What is given for one record, and for several.
+/// Returns the response schema for one record and for several.
 pub(crate) fn places_schema() -> Value {
     json!({ "oneOf": [PlaceDocument::schema(), PlacesDocument::schema()] })
 }
@@ -66,10 +66,10 @@ impl PlaceDocument {
     }
 }
 
-/// Names a request, so that it is carried out once however often it is sent.
+/// Identifies a request, so that it is executed once however often it is sent.
 const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
-/// Answers when all records are on stable storage, as their topic means it.
+/// Produces the records and responds once all are durable, as their topic defines it.
 pub(crate) async fn produce(
     State(app): State<Arc<App>>,
     By(caller): By,
@@ -82,9 +82,9 @@ pub(crate) async fn produce(
     let (key, partition) = (query.text("key"), query.number("partition", 0..=u32::MAX)?);
     let key = key.map(|key| key.as_bytes().to_vec());
     let once = idempotency_key(request.headers())?;
-    // Of all that decides on the records.
+    // The query is part of the fingerprint, because it affects the records.
     let address = request.uri().query().unwrap_or_default().as_bytes().to_vec();
-    // Whoever hangs up must not take back what was begun: records go their way in a task of their own.
+    // Produce in a separate task, so that a client's disconnect cannot cancel it halfway.
     let task = tokio::spawn(async move {
         let body = app.body_room.read(request, BODY_BYTES_MAX).await?;
         let checksum = crc32c::crc32c_append(crc32c::crc32c(&address), &body.bytes);
@@ -96,7 +96,7 @@ pub(crate) async fn produce(
                 Records::One(NewRecord { value: Some(body.bytes.to_vec()), ..NewRecord::default() })
             }
         };
-        // Each of them gets a copy of the key, which may be longer than all that the body holds.
+        // Each keyless record gets a copy of the key, which may exceed the size of the body.
         let keyless = records.as_slice().iter().filter(|record| record.key.is_none()).count();
         let copied = key.as_ref().map_or(0, Vec::len) * keyless;
         if body.bytes.len() + copied > BODY_BYTES_MAX {
@@ -115,7 +115,7 @@ pub(crate) async fn produce(
         let mut known = common.topic(&topic).await?;
         let count = known.partitions();
         if records.as_slice().iter().filter_map(|record| record.partition).any(|index| index >= count) {
-            // Others may have added it.
+            // Another client may have added the partition.
             known = common.refreshed_topic(&topic).await?;
         }
         let way = caller.ways.choose(traffic::now(), &topic, body.bytes.len(), &caller.broker);
@@ -126,7 +126,7 @@ pub(crate) async fn produce(
         let Some(name) = once else {
             let mut outcomes = producers.produce(client, &topic, records.as_slice()).await;
             if outcomes.iter().all(is_of_no_topic) && client.refreshed_topic(&topic).await.is_ok() {
-                // Somebody has made the topic anew, and the records went to the former one.
+                // The topic was recreated, and the records were sent to the previous one.
                 outcomes = producers.produce(client, &topic, records.as_slice()).await;
             }
             return answer(&records, &outcomes);
@@ -144,10 +144,10 @@ pub(crate) async fn produce(
     task.await.unwrap_or_else(|_| Err(Problem::bug()))
 }
 
-/// The name that a request has, if it has one.
+/// Returns the request's idempotency key, if any.
 ///
 /// # Errors
-/// When it has several, or one that cannot be a key.
+/// Returns an error if there are several keys or the key is invalid.
 fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     let mut keys = headers.get_all(IDEMPOTENCY_KEY).iter();
     let Some(first) = keys.next() else { return Ok(None) };
@@ -163,7 +163,7 @@ fn is_of_no_topic(outcome: &Result<Delivered, ClientError>) -> bool {
     outcome.as_ref().is_err_and(|error| error.code() == ErrorCode::UnknownTopicOrPartition)
 }
 
-/// One place for one record, a list for a list.
+/// Builds the success response: one position for one record, a list for a list.
 fn stored(records: &Records, mut places: impl Iterator<Item = PlaceDocument>) -> Response {
     match (records, places.next()) {
         (Records::One(_), Some(place)) => json_with(StatusCode::CREATED, &place),
@@ -174,7 +174,7 @@ fn stored(records: &Records, mut places: impl Iterator<Item = PlaceDocument>) ->
     }
 }
 
-/// The places of all records, or the first error with what became of the others.
+/// Returns the positions of all records, or the first error together with each record's outcome.
 fn answer(records: &Records, outcomes: &[Result<Delivered, ClientError>]) -> Result<Response, Problem> {
     let Some(error) = outcomes.iter().find_map(|outcome| outcome.as_ref().err()) else {
         return Ok(stored(records, outcomes.iter().flatten().map(PlaceDocument::new)));

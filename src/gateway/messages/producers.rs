@@ -1,4 +1,4 @@
-//! Producers, one a request at a time: what becomes of one request's records never decides on those of another.
+//! A pool of producers. Each serves one request at a time, so the outcome of one request's records never affects another's.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -11,31 +11,31 @@ use tokio::time::Instant;
 use super::form::NewRecord;
 use crate::traffic;
 
-/// Largest record, its broker willing.
+/// Maximum record size, subject to the broker's own limit.
 const RECORD_BYTES_MAX: usize = 15 * 1024 * 1024;
-/// How long records may wait for their outcome: less than clients and proxies usually wait for an answer.
+/// The delivery timeout, shorter than the usual response timeouts of clients and proxies.
 const DELIVERED_WITHIN: Duration = Duration::from_secs(20);
-/// Producers that are kept for the next requests.
+/// Maximum number of idle producers kept for later requests.
 const IDLE_MAX: usize = 64;
-/// For how long they are used: a partition forgets a producer that many others have followed, and refuses what it sends next.
+/// Maximum age of a producer. A partition forgets a producer after many newer ones, and then rejects its next batch.
 const USED_FOR: Duration = Duration::from_secs(600);
 
-/// Producers that no request has.
+/// The idle producers.
 #[derive(Debug, Default)]
 pub(crate) struct Producers {
-    /// Each with the time when it was opened.
+    /// Each producer with the time it was created.
     idle: Mutex<Vec<(Instant, Producer)>>,
 }
 
-/// What became of each record, in order.
+/// The outcome of each record, in order.
 pub(super) type Outcomes = Vec<Result<Delivered, ClientError>>;
 
 impl Producers {
-    /// Produces records in order, and waits for what becomes of them.
+    /// Produces records in order and waits for their outcomes.
     pub(super) async fn produce(&self, client: &Client, topic: &str, records: &[NewRecord]) -> Outcomes {
         let (since, producer) = self.take().unwrap_or_else(|| (traffic::now(), client.producer(config())));
         let outcomes = produce(&producer, topic, records).await;
-        // One that has failed may have records on their way still.
+        // A producer that has failed may still have records in flight.
         if outcomes.iter().all(Result::is_ok) {
             self.give(since, producer);
         }
@@ -57,7 +57,7 @@ impl Producers {
     }
 }
 
-/// How requests produce.
+/// Returns the producer configuration for requests.
 pub(super) fn config() -> ProducerConfig {
     ProducerConfig {
         record_bytes_max: RECORD_BYTES_MAX,
@@ -66,7 +66,7 @@ pub(super) fn config() -> ProducerConfig {
     }
 }
 
-/// Produces records in order with a producer that nobody else uses meanwhile.
+/// Produces records in order. The caller must have exclusive use of `producer`.
 pub(super) async fn produce(producer: &Producer, topic: &str, records: &[NewRecord]) -> Outcomes {
     let mut pending = Vec::with_capacity(records.len());
     for record in records {
@@ -81,7 +81,7 @@ pub(super) async fn produce(producer: &Producer, topic: &str, records: &[NewReco
         };
         pending.push(producer.send(topic, &record).await);
     }
-    // What lingers goes now; each record tells its own outcome.
+    // Send lingering records now. Each record reports its own outcome.
     drop(producer.flush().await);
     let mut outcomes = Vec::with_capacity(pending.len());
     for taken in pending {

@@ -28,17 +28,17 @@ use crate::room::Place;
 use crate::server::closed;
 use crate::{App, traffic};
 
-/// Records in an answer unless told otherwise, and at most.
+/// The default and maximum number of records in a response.
 const LIMIT_DEFAULT: usize = 500;
 const LIMIT_MAX: usize = 10_000;
-/// Bytes of records in an answer, as they stand there; the first is given whatever its size.
+/// Maximum encoded size of the records in a response. The first record is returned whatever its size.
 const BYTES_MAX: usize = 8 * 1024 * 1024;
-/// Longest wait for records that are still to come.
+/// Maximum wait for new records.
 const WAIT_MS_MAX: u64 = 30_000;
-/// How long records that are there may be looked through.
+/// Maximum time spent scanning existing records.
 const SCAN_WITHIN: Duration = Duration::from_secs(5);
 
-/// Those of reading and watching.
+/// The query parameters for reading and streaming.
 pub(crate) const READ: &[Parameter] = &[
     Parameter {
         name: "partition",
@@ -53,13 +53,13 @@ pub(crate) const READ: &[Parameter] = &[
     Parameter { name: "time_ms", what: "Begin with the first record of that time.", schema: u64::schema },
     Parameter {
         name: "after",
-        what: "Go on behind the event with this id, as `Last-Event-ID` does, which pages cannot send; records that are gone by then \
-               are passed over.",
+        what: "Resume after the event with this id, as `Last-Event-ID` does, which pages cannot send; records that are gone by then \
+               are skipped.",
         schema: || json!({ "type": "string", "pattern": "^[0-9]{1,9}:[0-9]{1,18}(,[0-9]{1,9}:[0-9]{1,18})*$" }),
     },
     Parameter {
         name: "limit",
-        what: "Records in an answer, 500 if it is left out.",
+        what: "Maximum number of records in a response, 500 by default.",
         schema: || json!({ "type": "integer", "minimum": 1, "maximum": LIMIT_MAX }),
     },
     Parameter {
@@ -76,25 +76,25 @@ pub(crate) const READ: &[Parameter] = &[
     },
 ];
 
-/// What else says where to begin.
+/// The request headers that set the start position.
 pub(crate) const HEADERS: &[Parameter] = &[Parameter {
     name: "Last-Event-ID",
-    what: "Go on behind this event of a stream. Browsers send it by themselves when they come back.",
+    what: "Resume after this event of a stream. Browsers send it automatically when they reconnect.",
     schema: String::schema,
 }];
 
 answers! {
-    /// How far reading has come in a partition.
+    /// The read position in a partition.
     struct PositionDocument {
         partition: u32,
-        /// Where to go on.
+        /// The next offset to read.
         offset: i64,
         /// The offset of the next record that is produced.
         end_offset: i64,
     }
 }
 
-/// Records, and where to go on.
+/// Records, and the positions to continue from.
 #[derive(Serialize)]
 pub(crate) struct MessagesDocument {
     /// Each a [`RecordDocument`].
@@ -106,7 +106,7 @@ impl Schema for MessagesDocument {
     fn schema() -> Value {
         json!({
             "type": "object",
-            "description": "Records, and where to go on.",
+            "description": "Records, and the positions to continue from.",
             "properties": {
                 "messages": { "type": "array", "items": RecordDocument::schema() },
                 "next": Vec::<PositionDocument>::schema(),
@@ -116,7 +116,7 @@ impl Schema for MessagesDocument {
     }
 }
 
-/// How much an answer may hold, and how long it may take.
+/// The limits on a response's size and wait time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     records: usize,
@@ -124,10 +124,10 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    /// From the parameters `limit` and `wait_ms`.
+    /// Parses the parameters `limit` and `wait_ms`.
     ///
     /// # Errors
-    /// When they are out of range.
+    /// Returns an error if a value is out of range.
     pub(crate) fn of(query: &Query) -> Result<Self, Problem> {
         Ok(Self {
             records: query.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT_DEFAULT),
@@ -136,7 +136,7 @@ impl Limits {
     }
 }
 
-/// Gives records that are there, or waits for some; to who asks for events, each as it comes.
+/// Responds with existing records or waits for new ones. A client that requests events gets each record as it arrives.
 pub(crate) async fn read(
     State(app): State<Arc<App>>,
     By(caller): By,
@@ -148,7 +148,7 @@ pub(crate) async fn read(
     give((app, caller), topic, None, None, &Query::parse(&uri, READ)?, &headers, watching).await
 }
 
-/// The same for a consumer group: from where it is, unless something else is asked for. `GET …/consumers/{group}/messages`.
+/// Reads for a consumer group, by default from its committed offsets. `GET …/consumers/{group}/messages`.
 pub(crate) async fn read_on(
     State(app): State<Arc<App>>,
     By(caller): By,
@@ -158,7 +158,7 @@ pub(crate) async fn read_on(
     watching: Watching,
 ) -> Result<Response, Problem> {
     let query = Query::parse(&uri, READ)?;
-    // Who says from where does not wait for the group's coordinator, which may have a log to read first.
+    // With an explicit start position, do not wait for the group's coordinator, which may have to load its log first.
     let committed = if Selection::is_told(&query) {
         None
     } else {
@@ -201,7 +201,7 @@ async fn give(
     if let Some(mut reader) = reader {
         reader.reads(client, &topic, places.keys().copied());
     }
-    // Until the answer is whole; then it has one of its own.
+    // This reservation lasts until the response is complete; the response then gets its own.
     let mut place = app.answer_room.place();
     let mut messages = Vec::new();
     let next = if limits.wait.is_zero() && places.values().all(|reading| reading.next == reading.end) {
@@ -219,8 +219,8 @@ async fn give(
     Ok(answer(&MessagesDocument { messages, next: next.collect() }))
 }
 
-/// Takes records until there are enough, there are no more, or it has taken long enough. Gives their text: a record is part of all
-/// that was fetched with it, and keeps that in memory.
+/// Collects records until the limit, the end or the deadline is reached. Returns their text, because a record would keep its whole fetch in
+/// memory.
 async fn gather(
     app: &App,
     scan: &mut Scan,
@@ -253,7 +253,7 @@ async fn gather(
             }
             taken.push(text);
             if taken.len() == limits.records {
-                // Another one that is wanted may be far away.
+                // The next matching record may be far ahead.
                 if let Some(behind) = fetched.next() {
                     scan.give_back(&behind);
                 }
@@ -263,15 +263,14 @@ async fn gather(
     }
 }
 
-/// What an answer about so many partitions has at most beside its records and the commas behind them. That counts, too: the whole
-/// answer has to fit the room that was found for it.
+/// Returns an upper bound on a response's size apart from its records and their commas. The whole response must fit its reservation.
 const fn around(partitions: usize) -> usize {
     /// The longest [`PositionDocument`], and a comma.
     const POSITION_BYTES: usize = 96;
     64 + partitions * POSITION_BYTES
 }
 
-/// Until when the next records are waited for: what is there is looked through, what is to come waited for as told.
+/// Returns the deadline for the next records: existing ones are scanned, and new ones are awaited for the requested time.
 fn deadline(began: Instant, is_behind: bool, has_none: bool, wait: Duration) -> Instant {
     match (is_behind, has_none) {
         (true, _) => began + SCAN_WITHIN.max(wait),

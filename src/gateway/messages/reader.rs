@@ -1,4 +1,5 @@
-//! A group that reads over HTTP: its clients are no members, so its coordinator hears from here that its offsets are in use.
+//! Keeps the offsets of a group that reads over HTTP from expiring. Its clients are not members, so the gateway notifies the coordinator
+//! that the offsets are in use.
 
 use std::time::Duration;
 
@@ -7,10 +8,10 @@ use tokio::time::Instant;
 
 use crate::traffic;
 
-/// How often it is told while somebody reads on.
+/// How often the coordinator is notified while a client reads.
 const TOLD_EVERY: Duration = Duration::from_secs(60);
 
-/// Somebody who reads a topic for a group.
+/// A client that reads a topic for a group.
 #[derive(Debug)]
 pub(crate) struct Reader {
     group: String,
@@ -22,7 +23,7 @@ impl Reader {
         Self { group, told: None }
     }
 
-    /// It reads these partitions now. Nobody waits for the coordinator.
+    /// Records that the client is reading these partitions. Does not wait for the coordinator.
     pub(crate) fn reads(
         &mut self,
         client: &Client,
@@ -39,8 +40,8 @@ impl Reader {
         let (client, group) = (client.clone(), self.group.clone());
         tokio::spawn(async move {
             if let Err(error) = client.committed_offsets_of(&group, partitions).await {
-                // Whoever reads on tells it again, long before anything expires.
-                tracing::debug!(%error, %group, "a group's coordinator does not hear that its offsets are in use");
+                // A client that keeps reading sends this again long before anything expires.
+                tracing::debug!(%error, %group, "cannot notify a group's coordinator that its offsets are in use");
             }
         });
     }

@@ -1,4 +1,4 @@
-//! Records out of partitions, and how far reading has come in each.
+//! Reads records from partitions and tracks the position in each.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use tokio::time::timeout;
 use super::place::Reading;
 use crate::problem::Problem;
 
-/// What may be fetched ahead for one request.
+/// Maximum bytes prefetched for one request.
 const PREFETCH_BYTES_MAX: u32 = 1024 * 1024;
 
-/// After so long without the records that should be there it is looked whether there are none.
+/// If expected records do not arrive within this time, check whether the consumer has skipped them.
 const PASSED_OVER_WITHIN: Duration = Duration::from_millis(100);
 
 /// A consumer of some partitions of a topic.
@@ -27,10 +27,10 @@ pub(super) struct Scan {
 }
 
 impl Scan {
-    /// Reads those partitions from those places on.
+    /// Starts reading the given partitions at the given positions.
     ///
     /// # Errors
-    /// When topic or partitions are gone.
+    /// Returns an error if the topic or a partition no longer exists.
     pub(super) async fn begin(
         client: &Client,
         topic: &str,
@@ -44,25 +44,25 @@ impl Scan {
         Ok(Self { topic: topic.to_owned(), consumer, places })
     }
 
-    /// Reads the partitions, too, that are added to the topic after it was as it is given here.
+    /// Also reads the partitions that are added after this snapshot of the topic.
     pub(super) fn follow(&self, topic: &Topic) {
         self.consumer.follow(topic);
     }
 
-    /// Whether there are records that were committed when last heard of, and are not taken yet.
+    /// Returns whether records that are known to be committed are still unread.
     pub(super) fn is_behind(&self) -> bool {
         self.places.values().any(|reading| reading.next < reading.end)
     }
 
-    /// How far it has come.
+    /// Returns the current positions.
     pub(super) const fn places(&self) -> &BTreeMap<PartitionIndex, Reading> {
         &self.places
     }
 
-    /// The next records, those of one batch; none where it only went on. Waits for as long as it takes.
+    /// Returns the records of the next batch, or none if only the position advanced. Waits indefinitely.
     ///
     /// # Errors
-    /// When a partition can be read no further.
+    /// Returns an error if a partition cannot be read any further.
     pub(super) async fn next(&mut self) -> Result<Vec<Record>, Problem> {
         let fetched = loop {
             if !self.is_behind() {
@@ -80,7 +80,7 @@ impl Scan {
                 if let Some(last) = records.last() {
                     let position = self.consumer.position(&self.topic, last.partition);
                     let next = position.map_or(last.offset.plus(1), |position| position.offset);
-                    // The partition may be new. The copy that was read may know less of its end than the leader has told.
+                    // The partition may be new. The replica that was read may report a lower end than the leader did.
                     let told = self.places.get(&last.partition).map_or(next, |reading| reading.end);
                     let end = high_watermark.max(told).max(next);
                     self.places.insert(last.partition, Reading { next, end });
@@ -91,8 +91,8 @@ impl Scan {
         }
     }
 
-    /// Goes on behind markers, aborted records and what compaction has taken, as the consumer has without a word. False where there
-    /// are none.
+    /// Advances past markers, aborted records and compacted offsets that the consumer has silently skipped. Returns false if there are
+    /// none.
     fn pass_over(&mut self) -> bool {
         let mut has_passed = false;
         for (&partition, reading) in &mut self.places {
@@ -105,7 +105,7 @@ impl Scan {
         has_passed
     }
 
-    /// That record and those behind it were not taken.
+    /// Rewinds to `record`, because it and the records after it were not delivered.
     pub(super) fn give_back(&mut self, record: &Record) {
         if let Some(reading) = self.places.get_mut(&record.partition) {
             reading.next = record.offset;
@@ -113,11 +113,11 @@ impl Scan {
     }
 }
 
-/// Makes sure that what was just begun to be read under that name is the topic with that id. In one that was made anew the same offset
-/// is another record, or one that is still to come, for which a copy waits.
+/// Checks that the topic just opened under `name` has this id. In a recreated topic, an offset refers to another record, or to a future one
+/// that a replica would wait for.
 ///
 /// # Errors
-/// When it is another one.
+/// Returns an error if the topic was recreated.
 pub(super) async fn check_topic(client: &Client, name: &str, id: TopicId) -> Result<(), ClientError> {
     if client.topic(name).await?.id == id {
         return Ok(());

@@ -1,4 +1,4 @@
-//! Records as they come, each an event that names the place behind it.
+//! Streams records as events. Each event's id holds the positions after its record.
 
 use core::fmt::Write;
 use std::collections::BTreeMap;
@@ -19,31 +19,31 @@ use crate::live::{Events, SILENT_AT_MOST};
 use crate::problem::Problem;
 use crate::{App, traffic};
 
-/// A partition that lost its leader has another one by then, unless this node is cut off.
+/// A partition that lost its leader has a new one by then, unless this node is isolated.
 const LED_AGAIN_WITHIN: Duration = Duration::from_secs(1);
-/// A client that takes no event for so long stands still: nothing is kept in memory for it but the events that it was sent.
+/// A client that accepts no event for this long is stalled. Only the events already sent to it stay in memory.
 const STANDS_STILL_AFTER: Duration = Duration::from_secs(1);
 
-/// What is followed.
+/// The topic being streamed.
 struct Followed {
     client: Client,
-    /// As it was at first.
+    /// The topic's metadata when the stream began.
     topic: Arc<Topic>,
-    /// Partitions that are added to it are read, too.
+    /// Whether added partitions are read too.
     is_whole: bool,
 }
 
-/// What became of records that were fetched.
+/// The outcome of sending fetched records.
 enum Given {
-    /// The client has those that it wants, or soon will.
+    /// All matching records were sent or queued.
     All,
-    /// It stands still. The rest is to be read again.
+    /// The client has stalled. The remaining records must be read again.
     Part,
-    /// Nobody listens any more.
+    /// The client is gone.
     Nobody,
 }
 
-/// Gives records from `selection` on, until the client hangs up.
+/// Streams records from `selection` until the client disconnects.
 pub(super) async fn watch(
     app: &App,
     caller: Arc<Caller>,
@@ -53,7 +53,7 @@ pub(super) async fn watch(
     filter: Filter,
 ) -> Result<Response, Problem> {
     let client = caller.broker.client().await?;
-    // Before its places are found, so that no partition comes in between.
+    // Refresh before resolving positions, so that no partition added in between is missed.
     let known = client.refreshed_topic(&topic).await?;
     let places = selection.find(client, &topic).await?;
     check_few(&places)?;
@@ -65,7 +65,7 @@ pub(super) async fn watch(
 }
 
 impl Followed {
-    /// Begins, or goes on after a while in which the topic may have become another one.
+    /// Starts reading, or resumes after a pause during which the topic may have been recreated.
     async fn read_from(&self, places: BTreeMap<PartitionIndex, Reading>) -> Result<Scan, Problem> {
         let scan = Scan::begin(&self.client, &self.topic.name, places).await?;
         check_topic(&self.client, &self.topic.name, self.topic.id).await?;
@@ -83,7 +83,7 @@ async fn send(
     mut scan: Scan,
     filter: Filter,
 ) {
-    // At once, so that the client knows that it is connected.
+    // Send this immediately, so that the client knows it is connected.
     let mut is_there = events.stand_at(&place(&scan, None)).await;
     let mut told = traffic::now();
     while is_there {
@@ -104,11 +104,11 @@ async fn send(
                 Given::Nobody => return,
             },
             Ok(Err(problem)) => {
-                // Nobody may listen; it is over either way.
+                // The stream ends whether or not the client receives this.
                 events.fail(&problem).await;
                 return;
             }
-            // Records may have come that it does not want.
+            // The position may have advanced past records that the filter rejected.
             Err(_) => {
                 let id = place(&scan, None);
                 if let Err(problem) = check_leaders(&followed.client, &followed.topic.name, &id).await {
@@ -122,7 +122,7 @@ async fn send(
     }
 }
 
-/// Sends records that are wanted; `told` is when the last one was.
+/// Sends the matching records. `told` is the time of the last event.
 async fn give(
     events: &mut Events,
     scan: &mut Scan,
@@ -145,7 +145,7 @@ async fn give(
     Given::All
 }
 
-/// Lets go of what was fetched until the client goes on, and reads on from there; `None` when that cannot be.
+/// Releases the fetched data until the client catches up, then resumes. Returns `None` if that is impossible.
 async fn wait(events: &mut Events, followed: &Followed, scan: Scan) -> Option<Scan> {
     let places = scan.places().clone();
     drop(scan);
@@ -161,11 +161,11 @@ async fn wait(events: &mut Events, followed: &Followed, scan: Scan) -> Option<Sc
     }
 }
 
-/// Whether a client that came back with that event now would be served. A node that is cut off from its cluster hears of no
-/// records any more: who stayed there would take that for silence.
+/// Checks that a client reconnecting with this event id would be served now. A node isolated from its cluster gets no more records, which a
+/// connected client would mistake for an idle topic.
 ///
 /// # Errors
-/// When it would be told to come later.
+/// Returns an error if such a client would have to retry later.
 async fn check_leaders(client: &Client, topic: &str, id: &str) -> Result<(), Problem> {
     let Some(selection) = Selection::behind(id) else { return Ok(()) };
     if !selection.find(client, topic).await.is_err_and(|problem| problem.is_passing()) {
@@ -178,7 +178,7 @@ async fn check_leaders(client: &Client, topic: &str, id: &str) -> Result<(), Pro
     }
 }
 
-/// Where all partitions stand, or stood behind `record`, for a client that comes back: [`Selection::behind`] reads it.
+/// Returns the event id for the current positions, or for those just after `record`. [`Selection::behind`] parses it.
 fn place(scan: &Scan, record: Option<&Record>) -> String {
     let mut id = String::new();
     for (&partition, reading) in scan.places() {

@@ -1,5 +1,5 @@
-//! Topics that a caller writes much to get connections of their own. A shard pushes back by not reading a connection for a while, and
-//! behind a proxy everybody is one caller: all that they ask for would wait for one hot partition.
+//! Gives a caller's busiest topics dedicated connections. A shard throttles by pausing reads on a connection, and behind a proxy all
+//! clients are one caller, so all their requests would otherwise wait for one hot partition.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,15 +12,15 @@ use tokio::time::Instant;
 use super::producers::Producers;
 use crate::broker::Broker;
 
-/// So much work within a second is much: far less than makes a partition hot, which others may help to do.
+/// The work per second that makes a topic busy. It is far below what makes a partition hot, since other callers may contribute to that.
 const MUCH_WORK: u64 = 256 << 10;
 const COUNTED_FOR: Duration = Duration::from_secs(1);
-/// Topics of one caller that have a way at a time.
+/// Maximum number of dedicated connections per caller.
 const WAYS_MAX: usize = 4;
-/// One that has had no request for so long is closed. One whose topic has not got much for so long gives way to another.
+/// A connection without requests for this long is closed. One whose topic has not been busy for this long can be replaced.
 const KEPT_FOR: Duration = Duration::from_secs(10);
 
-/// For the records of one topic.
+/// A dedicated connection for the records of one topic.
 #[derive(Debug)]
 pub(super) struct Way {
     broker: Broker,
@@ -28,10 +28,11 @@ pub(super) struct Way {
 }
 
 impl Way {
-    /// Its client, which knows the same of the topic as `common`, where that is `known`: a key has one partition on both.
+    /// Returns this connection's client, with the same topic metadata as `common` (which has `known`), so that both map a key to the same
+    /// partition.
     ///
     /// # Errors
-    /// When the broker cannot be reached, or the topic is gone.
+    /// Returns an error if the broker is unreachable or the topic is gone.
     pub(super) async fn client(
         &self,
         common: &Client,
@@ -48,14 +49,14 @@ impl Way {
     }
 }
 
-/// Those of one caller.
+/// The dedicated connections of one caller.
 #[derive(Debug, Default)]
 pub(crate) struct Ways(Mutex<Known>);
 
 #[derive(Debug, Default)]
 struct Known {
     open: BTreeMap<String, Open>,
-    /// What topics were written, and since when.
+    /// The work per topic in the current window, and the window's start.
     work: BTreeMap<String, u64>,
     counted_since: Option<Instant>,
 }
@@ -74,7 +75,7 @@ impl Open {
 }
 
 impl Ways {
-    /// The way for a request of so many bytes; none if it goes with all others, through `common`.
+    /// Returns the dedicated connection for a request of this size, or `None` if it should use the shared `common`.
     pub(super) fn choose(
         &self,
         now: Instant,
@@ -99,7 +100,7 @@ impl Ways {
         Some(way)
     }
 
-    /// Closes those that nobody has used for a while.
+    /// Closes the connections that have been idle for a while.
     pub(crate) fn close_idle(&self, now: Instant) {
         self.lock().open.retain(|_, open| !open.is_idle() || now < open.used + KEPT_FOR);
     }
@@ -110,7 +111,7 @@ impl Ways {
 }
 
 impl Known {
-    /// Gives the topic's work in this second.
+    /// Adds a request and returns the topic's work in the current second.
     fn count(&mut self, now: Instant, topic: &str, bytes: usize) -> u64 {
         if self.counted_since.is_none_or(|since| now - since >= COUNTED_FOR) {
             self.counted_since = Some(now);

@@ -2,25 +2,25 @@
 
 use core::fmt::{Display, Write};
 
-/// What a metric is.
+/// The type of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// Only rises, but for restarts.
+    /// Only increases, except on restart.
     Counter,
-    /// Rises and falls.
+    /// Can increase and decrease.
     Gauge,
-    /// How often something took how long.
+    /// A distribution of durations.
     Histogram,
 }
 
-/// Text that grows by metrics.
+/// A builder of the metrics text.
 #[derive(Debug, Default)]
 pub(super) struct Exposition {
     text: String,
 }
 
 impl Exposition {
-    /// The samples that follow are of this metric.
+    /// Begins a metric family. The samples that follow belong to it.
     pub(super) fn family(&mut self, name: &str, kind: Kind, help: &str) {
         let kind = match kind {
             Kind::Counter => "counter",
@@ -30,12 +30,12 @@ impl Exposition {
         self.write(format_args!("# HELP {name} {help}\n# TYPE {name} {kind}\n"));
     }
 
-    /// One value; `labels` come from [`label`], with commas between them.
+    /// Writes one sample. `labels` are comma-separated results of [`label`].
     pub(super) fn sample(&mut self, name: &str, labels: &str, value: impl Display) {
         if labels.is_empty() {
             self.write(format_args!("{name} {value}\n"));
         } else {
-            // Spelt out: formatting piece by piece takes twice as long, and there may be a hundred thousand.
+            // Push the parts directly: formatting takes twice as long, and there may be a hundred thousand samples.
             self.text.push_str(name);
             self.text.push('{');
             self.text.push_str(labels);
@@ -43,13 +43,13 @@ impl Exposition {
         }
     }
 
-    /// A metric with one value.
+    /// Writes a metric with a single sample.
     pub(super) fn single(&mut self, name: &str, kind: Kind, help: &str, value: impl Display) {
         self.family(name, kind, help);
         self.sample(name, "", value);
     }
 
-    /// A histogram: its cumulative `buckets` by upper end in nanoseconds, the sum in seconds, and how many there are.
+    /// Writes a histogram: its cumulative `buckets` by upper bound in nanoseconds, the sum in seconds, and the count.
     pub(super) fn histogram(
         &mut self,
         name: &str,
@@ -68,7 +68,7 @@ impl Exposition {
         self.sample(&format!("{name}_count"), labels, count);
     }
 
-    /// All of it.
+    /// Returns the finished text.
     pub(super) fn finish(self) -> String {
         self.text
     }
@@ -78,7 +78,7 @@ impl Exposition {
     }
 }
 
-/// `name="value"`, the value escaped.
+/// Returns `name="value"`, with the value escaped.
 pub(super) fn label(name: &str, value: impl Display) -> String {
     let value = value.to_string();
     if !value.contains(['\\', '"', '\n']) {

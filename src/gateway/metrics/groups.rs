@@ -1,4 +1,4 @@
-//! Consumer groups: how many records and for how long they wait, under the names of kafka_exporter and others that are in use.
+//! Consumer group metrics: lag in records and in time, under the names that kafka_exporter and other common exporters use.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +12,13 @@ use tokio::task::JoinSet;
 
 use super::exposition::{Exposition, Kind, label};
 
-/// Groups that have series of their own, and partitions of all of them: names of groups come from clients.
+/// Maximum number of groups with their own series, and of their partitions in total. Clients choose group names.
 const GROUPS_MAX: usize = 1_000;
 const SHARES_MAX: usize = 10_000;
-/// Groups that are asked for their offsets at once.
+/// Maximum number of concurrent requests for group offsets.
 const QUESTIONS_MAX: usize = 64;
 
-/// What a scrape found.
+/// The group data that a scrape found.
 #[derive(Debug, Default)]
 pub(super) struct Groups {
     listed: Vec<GroupListing>,
@@ -27,7 +27,7 @@ pub(super) struct Groups {
     left_out: usize,
 }
 
-/// Asks for groups and their offsets; `ends` are those of partitions that are told of anyway.
+/// Fetches the groups and their offsets. `ends` are those of the partitions that are reported anyway.
 pub(super) async fn find(
     client: &Client,
     topics: &[TopicMetadata],
@@ -69,7 +69,8 @@ pub(super) async fn find(
     Ok(Groups { listed, shares, waiting, left_out })
 }
 
-/// Since when records wait. Groups at the same place of a partition share the answer; of several places the last one counts.
+/// Returns the timestamps of the oldest unread records. Groups at the same offset of a partition share the result; of several offsets, only
+/// the one furthest behind is looked up.
 async fn waiting(
     client: &Client,
     shares: &[(String, Share)],
@@ -77,7 +78,7 @@ async fn waiting(
     let mut places: BTreeMap<(String, PartitionIndex), Unread> = BTreeMap::new();
     for unread in shares.iter().filter_map(|(_, share)| Unread::of(share)) {
         let place = (unread.topic.clone(), unread.partition);
-        // Who is furthest behind matters most.
+        // The group that is furthest behind matters most.
         if places.get(&place).is_none_or(|known| known.lag < unread.lag) {
             places.insert(place, unread);
         }
@@ -90,7 +91,7 @@ async fn waiting(
     told.collect()
 }
 
-/// All of it.
+/// Writes all group metrics.
 pub(super) fn write(exposition: &mut Exposition, groups: &Groups, now_ms: i64) {
     let Groups { listed, shares, waiting, left_out } = groups;
     let help = "Groups without series of their own, because there are too many.";
@@ -125,7 +126,7 @@ pub(super) fn write(exposition: &mut Exposition, groups: &Groups, now_ms: i64) {
         (
             "kafka_consumergroup_lag_seconds",
             "consumergroup",
-            "Age of the first record that the group has not read, where it could be looked at.",
+            "Age of the first record that the group has not read, if it could be determined.",
             &seconds,
         ),
     ];
@@ -145,13 +146,13 @@ pub(super) fn write(exposition: &mut Exposition, groups: &Groups, now_ms: i64) {
     write_sums(exposition, shares);
 }
 
-/// By group and topic.
+/// Writes the sums by group and topic.
 fn write_sums(exposition: &mut Exposition, shares: &[(String, Share)]) {
     let mut sums: BTreeMap<(&str, &str), (i64, Option<i64>)> = BTreeMap::new();
     for (group, share) in shares {
         let sum = sums.entry((group, &share.topic)).or_insert((0, Some(0)));
         sum.0 += share.committed.map_or(0, |(offset, _)| offset.get());
-        // Where an end is not known, it would seem that the group has read everything there.
+        // If an end offset is unknown, omit the sum: the group would seem to have read everything there.
         sum.1 = sum.1.zip(share.lag()).map(|(sum, lag)| sum + lag);
     }
     let labels = |(group, topic): &(&str, &str)| {

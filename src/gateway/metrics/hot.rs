@@ -1,4 +1,4 @@
-//! Hot partitions that this node leads or sends on. No metric holds a key.
+//! Metrics of the hot partitions that this node leads or forwards to. No metric contains a record key.
 
 use ringmain_wire::native::hot::HotResponse;
 
@@ -16,7 +16,7 @@ pub(super) fn write(exposition: &mut Exposition, told: &HotResponse) {
     exposition.family(
         name,
         Kind::Gauge,
-        "1 while a partition gets as much as its shard here can take or send on.",
+        "1 while a partition gets as much as its shard here can accept or forward.",
     );
     for (labels, heat) in hot() {
         exposition.sample(name, &format!("{labels},{}", label("limit", &heat.limit)), 1);
@@ -25,7 +25,7 @@ pub(super) fn write(exposition: &mut Exposition, told: &HotResponse) {
     exposition.family(
         name,
         Kind::Gauge,
-        "1 while the producers of a hot partition wait for the sake of others.",
+        "1 while the producers of a hot partition are throttled to protect others.",
     );
     for (labels, heat) in hot() {
         exposition.sample(name, &labels, u8::from(heat.is_pushed_back));

@@ -1,4 +1,5 @@
-//! What may take as long as other nodes do: looked for beside the scrapes, which share it and wait for it only so long.
+//! Caches metrics data that depends on other nodes. It is refreshed in the background, and scrapes share it and wait for it only until a
+//! deadline.
 
 use core::mem::replace;
 use std::sync::Arc;
@@ -10,21 +11,21 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::traffic::now;
 
-/// For how long something is told where nothing newer can be had: over two scrapes a minute apart.
+/// How long a stale value is served if no newer one is available: two scrapes a minute apart.
 const TOLD_FOR: Duration = Duration::from_secs(2 * 60);
 
-/// Something as it was found last.
+/// The most recently fetched value.
 #[derive(Debug)]
 pub(super) struct Latest<T>(watch::Sender<State<T>>);
 
 #[derive(Debug)]
 struct State<T> {
-    /// Somebody looks for it now.
+    /// Whether a refresh is in progress.
     is_sought: bool,
     found: Option<(Instant, Arc<T>)>,
 }
 
-/// Says when it is over, also if a bug ends it.
+/// Marks the end of a refresh when dropped, even on a panic.
 struct Search<T>(watch::Sender<State<T>>);
 
 impl<T> Drop for Search<T> {
@@ -40,7 +41,7 @@ impl<T> Default for Latest<T> {
 }
 
 impl<T: Send + Sync + 'static> Latest<T> {
-    /// What `look` finds; what was found before, if that fails or is not over by `until`. Who asks while somebody looks gets the same.
+    /// Returns the result of `look`, or the previous value if it fails or does not finish by `until`. Concurrent callers share one refresh.
     pub(super) async fn get(
         &self,
         until: Instant,
@@ -54,11 +55,11 @@ impl<T: Send + Sync + 'static> Latest<T> {
                         let found = (now(), Arc::new(found));
                         search.0.send_modify(|state| state.found = Some(found));
                     }
-                    Err(error) => tracing::debug!(%error, "metrics tell what was known before"),
+                    Err(error) => tracing::debug!(%error, "metrics report previously fetched values"),
                 }
             });
         }
-        // Where that takes longer, the next scrape has it.
+        // If the refresh takes longer, the next scrape gets its result.
         drop(timeout_at(until, self.0.subscribe().wait_for(|state| !state.is_sought)).await);
         let (at, found) = self.0.borrow().found.clone()?;
         (now() - at <= TOLD_FOR).then_some(found)

@@ -1,8 +1,8 @@
-//! `GET /metrics`: what `ringmain cluster info` knows, topics, HTTP and the process, for Prometheus.
+//! Serves `GET /metrics` for Prometheus: the data of `ringmain cluster info`, plus topic, HTTP and process metrics.
 //!
-//! Labels are shards, owners of memory, stages, routes, topics, partitions and groups; what clients name is bounded in number.
+//! Labels are shards, memory owners, stages, routes, topics, partitions and groups. The number of client-chosen label values is bounded.
 //!
-//! A scrape always has what this node knows. It does not wait long for what others have to tell: whoever looks why they are gone needs it.
+//! A scrape always includes this node's own data. It waits only briefly for other nodes, because it is needed most when they are down.
 
 mod exposition;
 mod groups;
@@ -39,16 +39,16 @@ use super::traffic::{BUCKET_NANOS, Traffic, now};
 
 const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// Scrapes at a time: each holds megabytes where there are many partitions.
+/// Maximum number of concurrent scrapes. With many partitions, each holds megabytes.
 const SCRAPES_MAX: usize = 4;
-/// How long a scrape waits for what other nodes have to tell.
+/// How long a scrape waits for other nodes.
 const OTHERS_WITHIN: Duration = Duration::from_millis(800);
 
-/// With this, topics and groups are told by one node of a cluster alone, the one that decides on topics. All know the same of them, and
-/// each tells it to whoever scrapes that node only.
+/// With this query parameter, only the controller reports topics and groups. Without it, every node reports the same data, so that scraping
+/// one node is enough.
 const ONCE: &str = "cluster=once";
 
-/// What scrapes share.
+/// The state shared by scrapes.
 #[derive(Debug)]
 pub(super) struct Scrapes {
     turns: Semaphore,
@@ -56,7 +56,7 @@ pub(super) struct Scrapes {
     groups: Latest<Groups>,
 }
 
-/// What leaders know of their partitions.
+/// Partition state reported by the leaders.
 #[derive(Debug, Default)]
 struct Partitions {
     ends: BTreeMap<PartitionId, PartitionEnds>,
@@ -70,7 +70,7 @@ impl Default for Scrapes {
     }
 }
 
-/// Asks the broker, and writes it all down.
+/// Queries the broker and responds with all metrics.
 pub(super) async fn scrape(
     State(app): State<Arc<App>>,
     By(caller): By,
@@ -79,7 +79,7 @@ pub(super) async fn scrape(
     let is_once = uri.query().is_some_and(|query| query.split('&').any(|asked| asked == ONCE));
     let Scrapes { turns, partitions, groups } = &app.scrapes;
     let _turn = turns.acquire().await;
-    // Who may not see how the cluster stands is told nothing of its topics and groups either.
+    // A caller that may not describe the cluster gets no topic or group metrics either.
     let cluster = caller.here.client().await?.describe_cluster().await?;
     let here = app.node.here.client().await?;
     let heat = here.hot_partitions(HotRequest { this_node_only: true });
@@ -117,7 +117,7 @@ async fn find_partitions(
         let ends = app.node.here.client().await?.ends(&topics).await?;
         return Ok(Partitions { ends, standings: BTreeMap::new() });
     }
-    // Leaders are asked for both.
+    // Both come from the leaders.
     let others = app.node.broker.client().await?;
     let (ends, standings) = tokio::join!(others.ends(&topics), replicas::find(others, &topics));
     Ok(Partitions { ends: ends?, standings })
@@ -128,7 +128,7 @@ async fn find_groups(
     topics: Arc<Vec<TopicMetadata>>,
     partitions: Arc<Partitions>,
 ) -> Result<Groups, ClientError> {
-    // Where a coordinator is missing, or still reads its log, the next scrape asks again.
+    // If a coordinator is missing or still loading its log, the next scrape retries.
     let client = app.node.broker.client().await?.clone().with_group_patience(Duration::ZERO);
     groups::find(&client, &topics, &partitions.ends).await
 }
@@ -136,7 +136,7 @@ async fn find_groups(
 fn write_traffic(exposition: &mut Exposition, traffic: &Traffic) {
     let traffic = traffic.tell();
     let name = "ringmain_http_request_duration_seconds";
-    exposition.family(name, Kind::Histogram, "HTTP requests, until their answer began.");
+    exposition.family(name, Kind::Histogram, "Duration of HTTP requests until the response began.");
     for (kind, times) in &traffic {
         let labels = [label("route", &kind.route), label("method", kind.method), label("code", kind.status)];
         let mut count = 0;

@@ -1,11 +1,11 @@
-//! The process and its disk, under the names that every exporter uses.
+//! Process and disk metrics, under the standard exporter names.
 
 use std::fs;
 use std::path::Path;
 
 use super::exposition::{Exposition, Kind};
 
-/// What the kernel says of this process; what it does not say is left out.
+/// Writes the kernel's statistics for this process, omitting those that are unavailable.
 pub(super) fn write(exposition: &mut Exposition, data_dir: &Path) {
     if let Some(times) = fs::read_to_string("/proc/self/stat").ok().as_deref().and_then(Times::parse) {
         let ticks = rustix::param::clock_ticks_per_second() as f64;
@@ -29,12 +29,12 @@ pub(super) fn write(exposition: &mut Exposition, data_dir: &Path) {
         let (total, free) = (disk.f_blocks * disk.f_frsize, disk.f_bavail * disk.f_frsize);
         let help = "Size of the filesystem that holds the data directory.";
         exposition.single("ringmain_storage_disk_total_bytes", Kind::Gauge, help, total);
-        let help = "What is free there for the broker.";
+        let help = "Free space available to the broker on that filesystem.";
         exposition.single("ringmain_storage_disk_free_bytes", Kind::Gauge, help, free);
     }
 }
 
-/// What `/proc/self/stat` says, as proc(5) counts its fields.
+/// Fields of `/proc/self/stat`, numbered as in proc(5).
 #[derive(Debug, PartialEq, Eq)]
 struct Times {
     cpu_ticks: u64,
@@ -44,14 +44,14 @@ struct Times {
 
 impl Times {
     fn parse(stat: &str) -> Option<Self> {
-        // The name of the program stands in brackets and may hold anything; field 3 follows it.
+        // The program name is in parentheses and may contain anything; field 3 follows it.
         let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
         let field = |number: usize| fields.get(number - 3)?.parse::<u64>().ok();
         Some(Self { cpu_ticks: field(14)? + field(15)?, start_ticks: field(22)?, resident_pages: field(24)? })
     }
 }
 
-/// When the host started, in seconds since 1970.
+/// Returns the host's boot time, in seconds since 1970.
 fn boot_time() -> Option<u64> {
     let stat = fs::read_to_string("/proc/stat").ok()?;
     stat.lines().find_map(|line| line.strip_prefix("btime "))?.trim().parse().ok()

@@ -1,4 +1,5 @@
-//! Who leads partitions, and which replicas keep up. A node alone leads all; in a cluster the leaders say it, topic by topic.
+//! Finds the leaders and in-sync replicas of partitions. A single node leads all of them; in a cluster, the leaders are queried topic by
+//! topic.
 
 use std::collections::BTreeMap;
 
@@ -8,29 +9,29 @@ use ringmain_wire::native::cluster::{NO_NODE, NodeDescription};
 use ringmain_wire::native::messages::TopicMetadata;
 use tokio::task::JoinSet;
 
-/// Topics that are asked about at once.
+/// Maximum number of topics queried concurrently.
 const QUESTIONS_MAX: usize = 64;
 
-/// How a partition stands.
+/// The replication state of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Standing {
-    /// None while none is known.
+    /// `None` while no leader is known.
     pub(super) leader: Option<NodeId>,
     pub(super) replicas: usize,
     pub(super) in_sync: usize,
 }
 
-/// What is known of replicas.
+/// The known replication state of the cluster.
 #[derive(Debug)]
 pub(super) struct Replicas<'a> {
-    /// Nodes that can be reached.
+    /// The number of reachable nodes.
     pub(super) nodes: usize,
-    /// None where a node is alone.
+    /// `None` on a single node.
     pub(super) standings: Option<&'a BTreeMap<PartitionId, Standing>>,
 }
 
 impl<'a> Replicas<'a> {
-    /// In a cluster of these nodes, whose leaders have told that.
+    /// Combines the cluster's nodes with the states that the leaders reported.
     pub(super) fn new(nodes: &[NodeDescription], standings: &'a BTreeMap<PartitionId, Standing>) -> Self {
         if is_alone(nodes) {
             return Self { nodes: 1, standings: None };
@@ -40,12 +41,12 @@ impl<'a> Replicas<'a> {
     }
 }
 
-/// Whether there are no others.
+/// Returns whether the node has no peers.
 pub(super) const fn is_alone(nodes: &[NodeDescription]) -> bool {
     nodes.len() < 2
 }
 
-/// Asks the leaders about all these topics.
+/// Queries the leaders for the state of all partitions of these topics.
 pub(super) async fn find(client: &Client, topics: &[TopicMetadata]) -> BTreeMap<PartitionId, Standing> {
     let mut standings = BTreeMap::new();
     for topics in topics.chunks(QUESTIONS_MAX) {
@@ -54,7 +55,7 @@ pub(super) async fn find(client: &Client, topics: &[TopicMetadata]) -> BTreeMap<
             let (client, name) = (client.clone(), topic.name.clone());
             questions.spawn(async move { client.describe_replicas(&name).await });
         }
-        // One that was deleted meanwhile is told of no more.
+        // Skip topics that were deleted meanwhile.
         for told in questions.join_all().await.into_iter().flatten() {
             standings.extend(told.partitions.iter().map(|partition| {
                 let leader = Some(partition.leader).filter(|&leader| leader != NO_NODE);

@@ -1,4 +1,4 @@
-//! What each shard tells of itself: everything that `ringmain cluster info` shows.
+//! Per-shard metrics: everything that `ringmain cluster info` shows.
 
 use ringmain_metadata::health::{of_counter, rollout_waits_for};
 use ringmain_metadata::level::HELD_BACK;
@@ -6,17 +6,21 @@ use ringmain_wire::native::messages::{Counter, ShardStages, StageLatency, Stages
 
 use super::exposition::{Exposition, Kind, label};
 
-/// The broker's names of its numbers, theirs as metrics, and what they are. Prometheus has milliseconds in seconds.
+/// For each counter: its name in the broker, its metric name and its help text. Milliseconds are converted to seconds for Prometheus.
 const NUMBERS: &[(&str, &str, &str)] = &[
     ("connections", "connections", "Native and Kafka connections that are open, the gateway's included."),
-    ("connections_limit", "connections_limit", "How many connections the shard takes, whatever is set."),
+    (
+        "connections_limit",
+        "connections_limit",
+        "Maximum number of connections of the shard, regardless of settings.",
+    ),
     (
         "connections_cut_off_total",
         "connections_cut_off_total",
         "Connections ended because they took too long or sent too large a request.",
     ),
-    ("connections_opened_total", "connections_opened_total", "Connections of clients that were let in."),
-    ("connections_closed_total", "connections_closed_total", "Those of them that have ended."),
+    ("connections_opened_total", "connections_opened_total", "Client connections accepted."),
+    ("connections_closed_total", "connections_closed_total", "Accepted client connections that were closed."),
     (
         "connections_refused_total",
         "connections_refused_total",
@@ -26,35 +30,35 @@ const NUMBERS: &[(&str, &str, &str)] = &[
     (
         "node_connections_limit",
         "node_connections_limit",
-        "How many there can be, by the setting or by descriptors.",
+        "Connection limit of the node, from the setting or the descriptor limit.",
     ),
     ("logins_failed_total", "logins_failed_total", "Logins that were refused."),
     ("connections_logging_in", "connections_logging_in", "Connections whose clients have yet to log in."),
     (
         "requests_refused_total",
         "requests_refused_total",
-        "What clients were not permitted, or would not have been in a trial of permissions.",
+        "Requests denied by ACLs, including those only logged in trial mode.",
     ),
     ("throttled_total", "throttled_total", "Requests and new connections that were above a quota."),
-    ("throttled_ms", "throttled_seconds_total", "How long connections were to wait for quotas, added up."),
-    ("partitions_hot", "partitions_hot", "Partitions that get as much as the shard can take or send on."),
+    ("throttled_ms", "throttled_seconds_total", "Total quota throttle time of connections."),
+    ("partitions_hot", "partitions_hot", "Partitions that get as much as the shard can accept or forward."),
     ("pushed_back_total", "pushed_back_total", "Times that a producer of a hot partition had to wait."),
-    ("pushed_back_ms", "pushed_back_seconds_total", "How long those were to wait, added up."),
-    ("disk_bytes", "disk_bytes", "Size of the disk of the data; only the first shard tells it."),
-    ("disk_free_bytes", "disk_free_bytes", "What was free there at most 10 seconds ago."),
+    ("pushed_back_ms", "pushed_back_seconds_total", "Total throttle time of producers of hot partitions."),
+    ("disk_bytes", "disk_bytes", "Size of the data disk; only the first shard reports it."),
+    ("disk_free_bytes", "disk_free_bytes", "Free space on the data disk, sampled every 10 seconds."),
     ("storage_faults_total", "storage_faults_total", "Disk errors that the broker survived."),
     (
         "fetches_held_back_total",
         "fetches_held_back_total",
-        "Fetches that waited because memory was lent to others.",
+        "Fetches that waited because other responses held the memory.",
     ),
-    ("produces_held_back_total", "produces_held_back_total", "Produce requests that waited for room."),
+    ("produces_held_back_total", "produces_held_back_total", "Produce requests that waited for capacity."),
     (
         "turn_longest_ms",
         "turn_longest_seconds",
-        "The longest turn of the shard's loop in the last one or two minutes: nobody was served meanwhile.",
+        "Longest event loop iteration in the last one or two minutes; no client was served meanwhile.",
     ),
-    ("turns_long_total", "turns_long_total", "Turns of the shard's loop that took more than 10 ms."),
+    ("turns_long_total", "turns_long_total", "Event loop iterations that took more than 10 ms."),
     ("partitions", "partitions", "Partitions that the shard owns."),
     ("partitions_damaged", "partitions_damaged", "Partitions found damaged, which take no records."),
     (
@@ -65,24 +69,20 @@ const NUMBERS: &[(&str, &str, &str)] = &[
     (
         "partitions_under_replicated",
         "partitions_under_replicated",
-        "Partitions led here with fewer copies in sync than they should have.",
+        "Partitions led here with too few in-sync replicas.",
     ),
     (
         "copies_left_sync_total",
         "copies_left_sync_total",
-        "Times that a copy of a partition led here has left the in-sync set.",
+        "Times that a replica of a partition led here has left the in-sync set.",
     ),
     (
         "partitions_catching_up",
         "partitions_catching_up",
         "Partitions led by other nodes of which this one lacks records.",
     ),
-    ("partitions_moving", "partitions_moving", "Partitions led here that are on their way to other nodes."),
-    (
-        "moved_bytes_total",
-        "moved_bytes_total",
-        "Bytes of batches sent to copies that were filled for a move.",
-    ),
+    ("partitions_moving", "partitions_moving", "Partitions led here that are being moved to other nodes."),
+    ("moved_bytes_total", "moved_bytes_total", "Bytes of batches sent to new replicas during moves."),
     (
         "metadata_level",
         "metadata_level",
@@ -90,18 +90,18 @@ const NUMBERS: &[(&str, &str, &str)] = &[
     ),
     ("outside_cluster", "outside_cluster", "1 while the node has not joined the cluster of its peers."),
     ("nodes_unreachable", "nodes_unreachable", "Other nodes that cannot be reached."),
-    ("without_quorum", "without_quorum", "1 while the shard hears too few nodes for anything to be decided."),
+    ("without_quorum", "without_quorum", "1 while the shard is in contact with too few nodes for a quorum."),
     (
         "clock_difference_ms",
         "clock_difference_seconds",
-        "By how much the clock of another node differs at most; shard 0 is told of them.",
+        "Largest clock difference to another node; reported by shard 0.",
     ),
     (
         "without_io_uring",
         "without_io_uring",
         "1 where the node runs on epoll; `ringmain cluster info` says why.",
     ),
-    ("disk_full", "disk_full", "1 while the disk has no room for records."),
+    ("disk_full", "disk_full", "1 while the disk has no space for records."),
     (
         "partitions_held_by_clock",
         "partitions_held_by_clock",
@@ -132,12 +132,12 @@ const NUMBERS: &[(&str, &str, &str)] = &[
     (
         "tls_handshakes_failed_total",
         "tls_handshakes_failed_total",
-        "Clients and nodes that could not connect over TLS, because one end did not like the other or was too slow.",
+        "Clients and nodes that could not connect over TLS, because one side rejected the other or was too slow.",
     ),
     (
         "tls_connections_refused_total",
         "tls_connections_refused_total",
-        "Connections closed because too many others were being made over TLS.",
+        "Connections closed because too many TLS handshakes were in progress.",
     ),
     ("log_bytes", "log_bytes", "Size of the shard's log."),
     ("log_bytes_max", "log_limit_bytes", "Size at which the log holds producers back."),
@@ -150,19 +150,19 @@ const NUMBERS: &[(&str, &str, &str)] = &[
         "batches_duplicate_total",
         "Batches that had been stored by an earlier attempt.",
     ),
-    ("log_groups_total", "log_groups_total", "Groups of batches written to the log."),
-    ("log_group_bytes_total", "log_group_bytes_total", "Bytes of these groups."),
+    ("log_groups_total", "log_groups_total", "Commit groups written to the log."),
+    ("log_group_bytes_total", "log_group_bytes_total", "Bytes of commit groups written to the log."),
     ("log_syncs_total", "log_syncs_total", "Syncs of the log beside those that are part of a write."),
     ("settled_bytes_total", "settled_bytes_total", "Bytes moved from the log into segments."),
     (
         "shared_bytes_total",
         "shared_bytes_total",
-        "Of the settled bytes, those that were not written again: their log file has stayed.",
+        "Flushed bytes that were not rewritten, because their log file was kept as a linked segment.",
     ),
     (
         "shared_files_reused_total",
         "shared_files_reused_total",
-        "Files of such segments that became log files again.",
+        "Files of linked segments that became log files again.",
     ),
     (
         "log_files_allocated_total",
@@ -195,23 +195,23 @@ const NUMBERS: &[(&str, &str, &str)] = &[
     ("index_files_read_total", "index_files_read_total", "Index files read."),
 ];
 
-/// Upper ends of the buckets, as powers of two of nanoseconds: the broker's own finer buckets end there, too.
+/// Upper bounds of the buckets, as powers of two of nanoseconds. They coincide with bounds of the broker's own finer buckets.
 const BUCKET_BITS: core::ops::RangeInclusive<u32> = 14..=34;
 
-/// Numbers and memory of all shards.
+/// Writes the counters and memory usage of all shards.
 pub(super) fn write_stats(exposition: &mut Exposition, stats: &StatsResponse) {
     let cluster = uuid::Uuid::from_bytes(stats.cluster_id);
     let labels =
         [label("cluster", cluster), label("node", stats.node), label("version", &stats.broker_version)];
-    exposition.family("ringmain_node_info", Kind::Gauge, "Which node answers; always 1.");
+    exposition.family("ringmain_node_info", Kind::Gauge, "Identity of the responding node; always 1.");
     exposition.sample("ringmain_node_info", &labels.join(","), 1);
     exposition.single("ringmain_shards", Kind::Gauge, "Shards of the node.", stats.shards.len());
-    // All shards tell the same numbers in the same order, and behind them those that `cluster health` names nodes by.
+    // All shards report the same counters in the same order, followed by those from which `cluster health` names nodes.
     let names = stats.shards.first().into_iter().flat_map(|shard| &shard.counters);
     for (place, counter) in names.enumerate().filter(|(_, counter)| !names_a_node(counter)) {
         let known = NUMBERS.iter().find(|(name, ..)| *name == counter.name);
         let (name, help) =
-            known.map_or((counter.name.as_str(), "As the broker tells it."), |known| (known.1, known.2));
+            known.map_or((counter.name.as_str(), "As reported by the broker."), |known| (known.1, known.2));
         let name = format!("ringmain_{name}");
         let is_in_ms = known.is_some_and(|(name, ..)| name.ends_with("_ms"));
         let kind = if name.ends_with("_total") { Kind::Counter } else { Kind::Gauge };
@@ -236,7 +236,7 @@ pub(super) fn write_stats(exposition: &mut Exposition, stats: &StatsResponse) {
         let labels = format!("{},{}", label("shard", shard), label("owner", &memory.owner));
         exposition.sample("ringmain_memory_bytes", &labels, memory.bytes);
     }
-    let help = "Memory at which that owner holds others back.";
+    let help = "Memory at which an owner applies backpressure.";
     exposition.family("ringmain_memory_limit_bytes", Kind::Gauge, help);
     for (shard, memory) in held() {
         if let Some(limit) = memory.bytes_max {
@@ -246,18 +246,18 @@ pub(super) fn write_stats(exposition: &mut Exposition, stats: &StatsResponse) {
     }
 }
 
-/// Whether only the name of a number says which node it is about: no series can be made of such.
+/// Returns whether the counter identifies a node only through its name, which makes it unsuitable as a series.
 fn names_a_node(counter: &Counter) -> bool {
     of_counter(counter).is_some()
         || rollout_waits_for(counter).is_some()
         || counter.name.starts_with(HELD_BACK)
 }
 
-/// Latencies of produce requests: whole ones by shard, their stages over all shards.
+/// Writes the produce latencies: the total by shard, and the stages across all shards.
 pub(super) fn write_stages(exposition: &mut Exposition, stages: &StagesResponse) {
     const WHOLE: &str = "total";
     let name = "ringmain_produce_request_latency_seconds";
-    let help = "Produce requests, from their bytes to their answer; the sum is right to a sixteenth.";
+    let help = "Produce latency from receipt to response; the sum is accurate to a sixteenth.";
     exposition.family(name, Kind::Histogram, help);
     for ShardStages { shard, stages } in &stages.shards {
         for stage in stages.iter().filter(|stage| stage.stage == WHOLE) {
@@ -265,7 +265,7 @@ pub(super) fn write_stages(exposition: &mut Exposition, stages: &StagesResponse)
         }
     }
     let name = "ringmain_produce_stage_latency_seconds";
-    let help = "Stages of produce requests on all shards; the sum is right to a sixteenth.";
+    let help = "Stages of produce requests on all shards; the sum is accurate to a sixteenth.";
     exposition.family(name, Kind::Histogram, help);
     for stage in stages.of_all_shards().iter().filter(|stage| stage.stage != WHOLE) {
         histogram(exposition, name, &label("stage", &stage.stage), stage);
@@ -282,7 +282,7 @@ fn histogram(exposition: &mut Exposition, name: &str, labels: &str, latency: &St
         }
         (upto, count)
     });
-    // The middle of a bucket, whose ends are an eighth apart.
+    // The midpoint of a bucket, whose bounds are an eighth apart.
     let nanos = |upto: u64| upto as f64 * (15.0 / 16.0);
     let sum: f64 = latency.buckets.iter().map(|bucket| nanos(bucket.upto_ns) * bucket.count as f64).sum();
     exposition.histogram(name, labels, buckets, sum / 1e9, latency.count());

@@ -1,4 +1,4 @@
-//! Topics and their partitions, under the names of kafka_exporter where it has one, so that dashboards made for it work.
+//! Topic and partition metrics, under kafka_exporter's names where it has them, so that its dashboards work.
 
 use std::collections::BTreeMap;
 
@@ -10,25 +10,25 @@ use ringmain_wire::native::messages::{PartitionMetadata, TopicMetadata};
 use super::exposition::{Exposition, Kind, label};
 use super::replicas::{Replicas, Standing};
 
-/// Partitions that have series of their own; a scrape of more would cost its reader more than it tells.
+/// Maximum number of partitions with their own series. More would cost the scraper more than they are worth.
 const PARTITIONS_MAX: usize = 20_000;
 
-/// One partition's labels and numbers.
+/// One partition's labels and values.
 struct Row {
     labels: String,
     ends: Option<PartitionEnds>,
-    /// None where a cluster does not say it now.
+    /// `None` if the cluster has not reported it.
     standing: Option<Standing>,
     is_alone: bool,
 }
 
-/// Of a partition on a node without others.
+/// Returns the state of a partition on a single node.
 fn standing_alone(partition: &PartitionMetadata) -> Standing {
     let leader = Some(partition.leader).filter(|&leader| leader != NO_NODE);
     Standing { leader, replicas: 1, in_sync: 1 }
 }
 
-/// The topics that are told of, whole and by name, as long as there is room.
+/// Keeps whole topics, in name order, while they fit the partition limit. Also returns the number of omitted partitions.
 pub(super) fn within_room(mut topics: Vec<TopicMetadata>) -> (Vec<TopicMetadata>, usize) {
     let mut room = PARTITIONS_MAX;
     let all: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
@@ -40,7 +40,7 @@ pub(super) fn within_room(mut topics: Vec<TopicMetadata>) -> (Vec<TopicMetadata>
     (topics, all - (PARTITIONS_MAX - room))
 }
 
-/// Topics with replicas and ends of their partitions; `left_out` partitions had no room.
+/// Writes topics with the replicas and offsets of their partitions. `left_out` partitions exceeded the limit.
 pub(super) fn write(
     exposition: &mut Exposition,
     topics: &[TopicMetadata],
@@ -73,7 +73,7 @@ pub(super) fn write(
                 is_alone: replicas.standings.is_none(),
             });
         }
-        // Where an end is not known they say nothing: a counter that falls would seem to begin anew.
+        // Omit the sums if an end offset is unknown: a decreasing counter would look like a reset.
         stored.push((of_topic, topic.partitions.len(), sums));
     }
     exposition.family("kafka_topic_partitions", Kind::Gauge, "Partitions of the topic.");
@@ -90,7 +90,7 @@ pub(super) fn write(
         exposition.sample("ringmain_topic_records", labels, records);
     }
     let name = "ringmain_topic_records_appended_total";
-    exposition.family(name, Kind::Counter, "Offsets given since the topic was created.");
+    exposition.family(name, Kind::Counter, "Offsets assigned since the topic was created.");
     for (labels, (_, appended)) in known() {
         exposition.sample(name, labels, appended);
     }
@@ -105,7 +105,7 @@ fn write_partitions(exposition: &mut Exposition, rows: &[Row]) {
         ("leader", "The node that leads the partition; -1 where none does.", |row| {
             Some(row.standing?.leader.map_or(-1, |leader: NodeId| leader.get().into()))
         }),
-        // A cluster does not tell which one that is.
+        // A cluster does not report which replica is preferred.
         ("leader_is_preferred", "1 if the preferred node leads it.", |row| row.is_alone.then_some(1)),
         ("replicas", "Replicas of the partition.", |row| Some(row.standing?.replicas as i64)),
         ("in_sync_replica", "Replicas that are in sync.", |row| Some(row.standing?.in_sync as i64)),

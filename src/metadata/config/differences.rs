@@ -1,9 +1,9 @@
-//! Settings that are accepted as Kafka accepts them, and whose effect is not the one that they have there.
+//! Settings that are accepted as in Kafka but have a different effect.
 
 use super::known_keys::WITHOUT_EFFECT;
 use super::{MAX_MESSAGE_BYTES_LIMIT, normalized};
 
-/// What happens here instead of what this value does in Kafka, for people; `None` where the effect is the same.
+/// Describes for users how the effect of this value differs from Kafka's. `None` if it does not differ.
 pub fn difference(key: &str, value: &str) -> Option<String> {
     let value = normalized(key, value);
     match key {

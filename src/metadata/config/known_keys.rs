@@ -1,4 +1,4 @@
-//! Every topic key of Kafka: those that mean something here, and those that change nothing.
+//! All of Kafka's topic setting keys: those that have an effect here and those that are accepted but ignored.
 
 use core::fmt::Display;
 
@@ -9,21 +9,21 @@ use super::{
     MAX_MESSAGE_BYTES_LIMIT, SEGMENT_BYTES_MIN, SettingsInForce,
 };
 
-/// A key with a meaning.
+/// A setting that has an effect.
 pub(super) struct Setting {
-    /// Kafka's name for it.
+    /// Kafka's key.
     pub(super) key: &'static str,
-    /// Reads a value into its field.
+    /// Parses a value into the setting's field.
     pub(super) read: fn(&mut SettingsInForce, &str) -> Result<(), Expected>,
-    /// Writes its field as it is read.
+    /// Formats the setting's field in a form that `read` accepts.
     pub(super) show: fn(&SettingsInForce) -> String,
 }
 
-/// Why a value is not taken: what was expected instead.
+/// The error for an invalid value: a description of what was expected.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Expected(pub(super) String);
 
-/// Those that mean something here.
+/// The settings that have an effect.
 pub(super) const SETTINGS: &[Setting] = &[
     Setting {
         key: CLEANUP_POLICY,
@@ -105,7 +105,7 @@ pub(super) const SETTINGS: &[Setting] = &[
     Setting {
         key: DIRTY_RATIO,
         read: |settings, value| put(&mut settings.compaction.dirty_parts, parts_of_million(value)),
-        // With a point where it is a whole number, as Kafka shows it.
+        // Print whole numbers with a decimal point, as Kafka does.
         show: |settings| format!("{:?}", f64::from(settings.compaction.dirty_parts) / MILLION),
     },
     Setting {
@@ -144,15 +144,15 @@ pub(super) const SETTINGS: &[Setting] = &[
     },
 ];
 
-/// A key that changes nothing here.
+/// A setting that is accepted but has no effect.
 pub(super) struct WithoutEffect {
-    /// Kafka's name for it.
+    /// Kafka's key.
     pub(super) key: &'static str,
     /// Kafka's default.
     pub(super) default: &'static str,
-    /// What happens here whatever the value is.
+    /// What this broker does regardless of the value.
     pub(super) instead: &'static str,
-    /// Refuses what Kafka would.
+    /// Rejects the values that Kafka would reject.
     pub(super) check: fn(&str) -> Result<(), Expected>,
 }
 
@@ -219,12 +219,12 @@ fn long(value: &str, min: i64) -> Result<(), Expected> {
     number(value, min, i64::MAX).map(drop)
 }
 
-/// Kafka reads both words in any case.
+/// Validates a boolean, which Kafka parses case-insensitively.
 fn boolean(value: &str) -> Result<(), Expected> {
     one_of(&value.to_ascii_lowercase(), &[("true", ()), ("false", ())])
 }
 
-/// The replicas that a throttle is for, as Kafka's tools name them.
+/// Validates a list of throttled replicas in the format of Kafka's tools.
 fn replicas(value: &str) -> Result<(), Expected> {
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let is_replica = |replica: &str| {
@@ -237,7 +237,7 @@ fn replicas(value: &str) -> Result<(), Expected> {
     Err(Expected("* or a list of PARTITION:NODE".to_owned()))
 }
 
-/// A limit; the negative numbers down to `min` stand for none.
+/// Parses a limit. Negative numbers down to `min` mean no limit.
 fn number_or_no_limit(value: &str, min: i64) -> Result<Option<u64>, Expected> {
     number(value, min, i64::MAX)
         .map(|number| u64::try_from(number).ok())
@@ -248,7 +248,7 @@ fn or_no_limit(value: Option<u64>) -> String {
     value.map_or_else(|| "-1".to_owned(), |value| value.to_string())
 }
 
-/// One policy, both in any order, or none.
+/// Parses a cleanup policy: one policy, both in any order, or none.
 fn cleanup(value: &str) -> Result<Option<Cleanup>, Expected> {
     let mut policies: Vec<&str> = value.split(',').map(str::trim).collect();
     policies.sort_unstable();
@@ -264,14 +264,14 @@ fn cleanup(value: &str) -> Result<Option<Cleanup>, Expected> {
 
 const MILLION: f64 = 1_000_000.0;
 
-/// A number from 0 to 1.
+/// Parses a ratio from 0 to 1 into parts per million.
 fn parts_of_million(value: &str) -> Result<u32, Expected> {
     let ratio = value.parse().ok().filter(|ratio| (0.0..=1.0).contains(ratio));
     let parts = ratio.map(|ratio: f64| (ratio * MILLION).round() as u32);
     parts.ok_or_else(|| Expected("a number from 0 to 1".to_owned()))
 }
 
-/// The meaning of a word.
+/// Returns the value that `words` associates with the keyword `value`.
 fn one_of<T: Copy>(value: &str, words: &[(&'static str, T)]) -> Result<T, Expected> {
     if let Some(&(_, meaning)) = words.iter().find(|(word, _)| *word == value) {
         return Ok(meaning);

@@ -1,7 +1,7 @@
-//! Finds the key that somebody may have meant.
+//! Suggests a known key for a misspelled one.
 
-/// The key of `known` that is most like `key`, if one is at all. Words in another order count as equal: brokers of Kafka
-/// say `message.max.bytes` where topics say `max.message.bytes`.
+/// Returns the key in `known` that is closest to `key`, if any is close enough. Word order is ignored, because Kafka has
+/// `message.max.bytes` for brokers but `max.message.bytes` for topics.
 pub(super) fn nearest<'a>(key: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let wanted = words_in_order(key);
     let measured = known.map(|known| (distance(&wanted, &words_in_order(known)), known));
@@ -16,7 +16,7 @@ fn words_in_order(key: &str) -> Vec<char> {
     words.join(".").chars().collect()
 }
 
-/// How many characters have to be inserted, removed or replaced (Levenshtein), in the space of two rows.
+/// Returns the Levenshtein distance, using at most two rows of memory.
 fn distance(one: &[char], other: &[char]) -> usize {
     let mut row: Vec<usize> = (0..=other.len()).collect();
     for (above, one) in one.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! What the controller makes of settings of topics and groups.
+//! The controller's decisions on the settings of topics and groups.
 
 use std::collections::BTreeMap;
 
@@ -12,9 +12,10 @@ use crate::config;
 use crate::group_settings::find_stored;
 use crate::level::Level;
 
-/// Most bytes of a topic's settings. Each change writes down all of them.
+/// The maximum size of a topic's settings in bytes. Each change logs all of them.
 const CONFIGS_BYTES_MAX: usize = 256 * 1024;
-/// The same of all consumer groups together: some 15,000 settings. Each change writes down only what is new, but looks at all.
+/// The maximum size of the settings of all consumer groups together: about 15,000 settings. Each change logs only what is new, but scans
+/// all of them.
 const GROUP_CONFIGS_BYTES_MAX: usize = 1024 * 1024;
 
 pub(super) fn alter(
@@ -27,11 +28,11 @@ pub(super) fn alter(
     let configs =
         for_level(configs.into_iter().map(|(key, value)| ConfigEntry { key, value }).collect(), level)?;
     if configs.iter().map(|entry| (&entry.key, &entry.value)).eq(&topic.configs) {
-        // The metadata log keeps every change for ever, and tools set the same again and again.
+        // The metadata log keeps every change forever, and tools set the same values repeatedly.
         return Ok((Decided::Topic(topic.id), None));
     }
     if request.is_of_groups() {
-        // Who only takes some away is never in the way.
+        // A change that only removes settings is always allowed.
         if !request.set.is_empty() && bytes_of(&configs) > GROUP_CONFIGS_BYTES_MAX {
             return Err(refuse_config(format!(
                 "all consumer groups together can have {GROUP_CONFIGS_BYTES_MAX} bytes of settings, their names included; delete those \
@@ -44,7 +45,7 @@ pub(super) fn alter(
     Ok((Decided::Topic(topic.id), Some(request.change(topic, configs, level))))
 }
 
-/// Whether settings can be changed so.
+/// Validates a change of settings.
 pub fn check_alter(catalog: &Catalog, request: &AlterTopic) -> Result<(), Refusal> {
     match catalog.by_name(&request.name) {
         Some(topic) => altered(topic, request).map(drop),
@@ -52,9 +53,9 @@ pub fn check_alter(catalog: &Catalog, request: &AlterTopic) -> Result<(), Refusa
     }
 }
 
-/// What a topic has set once its settings are changed so.
+/// Returns a topic's settings after applying `request`.
 fn altered(topic: &Topic, request: &AlterTopic) -> Result<BTreeMap<String, String>, Refusal> {
-    // What another version has set may stay as it is.
+    // Unchanged values are not validated, because another version may have set them.
     let is_new = |entry: &&ConfigEntry| topic.configs.get(&entry.key) != Some(&entry.value);
     request.set.iter().filter(is_new).try_for_each(|entry| check_config(&topic.name, entry))?;
     check_unset(topic, request)?;
@@ -73,7 +74,7 @@ fn altered(topic: &Topic, request: &AlterTopic) -> Result<BTreeMap<String, Strin
     Ok(configs)
 }
 
-/// A list with some values more or fewer than now.
+/// Returns the list `now` with the values of `change` added or removed.
 fn changed_list(now: &str, change: &ListChange) -> String {
     let mut list: Vec<&str> = now.split(',').map(str::trim).filter(|value| !value.is_empty()).collect();
     let named: Vec<&str> =
@@ -103,12 +104,12 @@ pub(super) fn check_config(topic: &str, entry: &ConfigEntry) -> Result<(), Refus
     of_group.unwrap_or_else(|| config::check(entry)).map_err(refuse_config)
 }
 
-/// A setting as it is stored.
+/// Normalizes a setting for storage.
 pub(super) fn normalized(entry: &ConfigEntry) -> ConfigEntry {
     ConfigEntry { key: entry.key.clone(), value: config::normalized(&entry.key, &entry.value).into_owned() }
 }
 
-/// Settings in a form that a member which reads only `level` takes for the same. Refused where there is none.
+/// Converts settings to a form that means the same to a member that reads only `level`. Returns an error if there is no such form.
 pub(super) fn for_level(mut configs: Vec<ConfigEntry>, level: Level) -> Result<Vec<ConfigEntry>, Refusal> {
     if level >= Level::SAFEGUARDS {
         return Ok(configs);
@@ -118,7 +119,7 @@ pub(super) fn for_level(mut configs: Vec<ConfigEntry>, level: Level) -> Result<V
                        cleanup.policy=delete with retention.ms=-1";
         return Err(refuse_config(message.to_owned()));
     }
-    // Outside this range it would fall back to the default. The nearest value within has the same effect.
+    // Outside this range an older member would fall back to the default. The nearest value in range has the same effect.
     for entry in configs.iter_mut().filter(|entry| entry.key == "max.message.bytes") {
         if let Ok(bytes) = entry.value.parse::<u32>() {
             entry.value = bytes.clamp(1, config::MAX_MESSAGE_BYTES_LIMIT).to_string();
@@ -127,7 +128,7 @@ pub(super) fn for_level(mut configs: Vec<ConfigEntry>, level: Level) -> Result<V
     Ok(configs)
 }
 
-/// Keys to put back: settings, or what another version has set.
+/// Validates the keys to reset. Each must be a known setting or one that another version has set.
 fn check_unset(topic: &Topic, request: &AlterTopic) -> Result<(), Refusal> {
     request.unset.iter().try_for_each(|key| {
         if request.set.iter().any(|entry| entry.key == *key) {

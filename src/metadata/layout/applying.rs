@@ -1,4 +1,4 @@
-//! What decided changes do to the layout. What no longer fits when its turn comes means nothing, on every node alike.
+//! Applies decided changes to the layout. A change that is no longer valid when it is applied is ignored, identically on every node.
 
 use std::collections::BTreeSet;
 
@@ -12,19 +12,19 @@ use super::{LayoutChange, Move, Placed, Step, planning};
 use crate::catalog::Catalog;
 use crate::controller::REPLICATION_FACTOR_DEFAULT;
 
-/// The copy that the node of `copy` has now.
+/// Returns the current replica id of the node of `copy`.
 fn current(members: &[ReplicaId], copy: ReplicaId) -> ReplicaId {
     members.iter().copied().find(|member| member.node == copy.node).unwrap_or(copy)
 }
 
 impl Catalog {
-    /// Members that new copies may go to, with their racks.
+    /// Returns the members that can take new replicas, with their racks.
     pub(super) fn racked(&self) -> Vec<Racked<'_>> {
         self.staying().map(|node| (node, self.layout.rack(node))).collect()
     }
 
-    /// The partitions of a topic from `first` on come into being. Each votes with the disk that its node has now: one that is gone never
-    /// does, and two of those would leave no majority.
+    /// Places a topic's new partitions, starting at index `first`. Each replica votes with its node's current disk: a lost disk never
+    /// votes, and two of those would leave no majority.
     pub(crate) fn place(&mut self, id: TopicId, first: u32) {
         let Some(topic) = self.topics.get(&id).filter(|topic| first < topic.partitions) else { return };
         let added = topic.partitions - first;
@@ -47,10 +47,10 @@ impl Catalog {
         self.topics.entry(id).and_modify(|topic| topic.places.begin(first, rows));
     }
 
-    /// These nodes have founded the cluster, or have other disks by now.
+    /// Records the founding members of the cluster, or their new disks.
     pub(crate) fn set_members(&mut self, founder: NodeId, members: &[ReplicaId]) {
         if self.has_layout() && !self.members.is_empty() {
-            // Others may have come or gone since this was put into the log.
+            // Other nodes may have joined or left since this change was logged.
             self.members.iter_mut().for_each(|member| *member = current(members, *member));
             return;
         }
@@ -62,7 +62,7 @@ impl Catalog {
         }
     }
 
-    /// A topic is gone.
+    /// Drops the moves of a deleted topic.
     pub(crate) fn forget_moves(&mut self, topic: TopicId) {
         let before = self.layout.moving.len();
         self.layout.moving.retain(|id| id.topic != topic);
@@ -71,7 +71,7 @@ impl Catalog {
         }
     }
 
-    /// Applies a change, and gives the partitions that it concerns.
+    /// Applies a layout change and returns the affected partitions.
     pub(crate) fn change_layout(&mut self, change: &LayoutChange) -> Vec<PartitionId> {
         self.layout.edition += 1;
         let voters: Vec<NodeId> = self.voters().map(|voter| voter.node).collect();
@@ -126,7 +126,7 @@ impl Catalog {
         }
     }
 
-    /// Whether partitions move, or the cluster is going to move some by itself.
+    /// Returns whether any moves are in progress or will be started automatically.
     pub(super) fn has_moves(&self) -> bool {
         let grows = |topic| planning::grows(self, topic);
         !self.layout.moving.is_empty() || !self.layout.leaving.is_empty() || self.topics().any(grows)
@@ -150,7 +150,7 @@ impl Catalog {
     }
 
     fn send(&mut self, Move { partition: id, nodes }: &Move, is_planned: bool) -> Option<PartitionId> {
-        // Who takes a move back, or asks for another number of copies, has chosen that number.
+        // Cancelling a move or requesting a different number of replicas counts as choosing the replication factor.
         let has_chosen =
             !is_planned && nodes.as_ref().is_none_or(|nodes| nodes.len() != self.target(*id).len());
         let nodes = nodes.clone().unwrap_or_else(|| self.settled(*id));
@@ -190,14 +190,14 @@ impl Catalog {
         self.topics.get_mut(&id.topic)?.places.placed_mut(id.index)
     }
 
-    /// The topics of these partitions have as many copies as their first partitions, as with Kafka.
+    /// Updates the replication factor of the topics of these partitions. As in Kafka, it is that of the first partition.
     fn count_copies(&mut self, concerned: &[PartitionId]) {
         let topics: BTreeSet<TopicId> = concerned.iter().map(|id| id.topic).collect();
         for id in topics {
             let Some(topic) = self.topics.get_mut(&id) else { continue };
             let copies = |index| topic.places.settled(PartitionIndex(index)).len();
             let (first, last) = (copies(0), copies(topic.partitions - 1));
-            // They are given theirs in order: most of the time the last one tells.
+            // Partitions get their replicas in order, so checking the last one usually suffices.
             let lacks = |count: usize| count < usize::from(REPLICATION_FACTOR_DEFAULT);
             topic.wants_copies =
                 topic.wants_copies && (lacks(last) || (0..topic.partitions).map(copies).any(lacks));

@@ -1,10 +1,10 @@
-//! What the metadata log records so that new partitions avoid nodes that are down.
+//! Metadata records that make new partitions avoid nodes that are down.
 //!
-//! Every node computes the placement of a new partition from the log, so the log has to say which nodes were unavailable. Older releases
-//! would compute another placement, so that record needs every member to read level 6. A node that is down cannot say what
-//! it reads: a second record keeps the protocol version that each member last spoke. Older releases skip that one.
+//! Every node computes the placement of a new partition from the log, so the log has to record which nodes were unavailable. Older releases
+//! would compute a different placement, so that record requires every member to read level 6. A node that is down cannot report its level,
+//! so a second record stores the last known protocol version of each member. Older releases skip that one.
 //!
-//! Both are [`Change::AlterTopic`] of an id that no topic can have, because [`Change`] is public and cannot gain variants.
+//! Both are a [`Change::AlterTopic`] with an id that no topic can have, because [`Change`] is public and cannot gain variants.
 
 use std::collections::BTreeMap;
 
@@ -13,12 +13,12 @@ use ringmain_wire::native::messages::ConfigEntry;
 
 use crate::catalog::{Catalog, Change};
 
-/// The record of unavailable nodes, with one entry for each.
+/// The reserved id of the record of unavailable nodes, which has one entry per node.
 pub(crate) const UNAVAILABLE: TopicId = TopicId([0xfd; 16]);
-/// The record of the protocol versions of members.
+/// The reserved id of the record of the members' protocol versions.
 const PROTOCOLS: TopicId = TopicId([0xfc; 16]);
 
-/// What these records say.
+/// The state built from the two records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Availability {
     unavailable: Vec<NodeId>,
@@ -26,19 +26,19 @@ pub(super) struct Availability {
 }
 
 impl Availability {
-    /// A node has left. The next one with its id may run another release.
+    /// Forgets a node that has left. The next node with its id may run a different release.
     pub(super) fn forget(&mut self, node: NodeId) {
         self.protocols.remove(&node);
     }
 }
 
-/// The record that makes partitions created behind it avoid these nodes.
+/// Returns the record that makes subsequently created partitions avoid these nodes.
 pub fn unavailable(nodes: &[NodeId]) -> Change {
     let entry = |node: &NodeId| ConfigEntry { key: node.get().to_string(), value: String::new() };
     Change::AlterTopic { id: UNAVAILABLE, configs: nodes.iter().map(entry).collect() }
 }
 
-/// The record that these members speak these versions of the peer protocol.
+/// Returns the record of these members' peer protocol versions.
 pub fn protocols(versions: &[(NodeId, u16)]) -> Change {
     let entry = |(node, version): &(NodeId, u16)| ConfigEntry {
         key: node.get().to_string(),
@@ -48,17 +48,17 @@ pub fn protocols(versions: &[(NodeId, u16)]) -> Change {
 }
 
 impl Catalog {
-    /// The nodes that new partitions avoid.
+    /// Returns the nodes that new partitions avoid.
     pub fn unavailable_nodes(&self) -> &[NodeId] {
         &self.layout.availability.unavailable
     }
 
-    /// The protocol version that a member spoke when a controller last heard it; 0 if none is recorded.
+    /// Returns a member's protocol version as last seen by a controller, or 0 if none is recorded.
     pub fn recorded_protocol(&self, node: NodeId) -> u16 {
         self.layout.availability.protocols.get(&node).copied().unwrap_or(0)
     }
 
-    /// Applies one of the two records; settings of any other id mean nothing here.
+    /// Applies one of the two records. Any other id is ignored.
     pub(crate) fn apply_availability(&mut self, id: TopicId, entries: &[ConfigEntry]) {
         let availability = &mut self.layout.availability;
         let node = |entry: &ConfigEntry| entry.key.parse().ok().map(NodeId);

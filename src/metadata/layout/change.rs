@@ -1,102 +1,102 @@
-//! Changes of the layout, as the metadata log holds them and as the controller is asked for them. These types never change: what has to
-//! say more is a new version of the record.
+//! Layout changes, as stored in the metadata log and as requested from the controller. These types must never change: an extension requires
+//! a new version of the record.
 
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, TimestampMs};
 use ringmain_wire::peer::Site;
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// One change.
+/// A change to the layout.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub enum LayoutChange {
     /// A node becomes a member.
     Admit {
-        /// Its number; the controller chooses one where it is asked without.
+        /// The node id. The controller chooses one if the request has none.
         node: Option<NodeId>,
-        /// Names its data directory.
+        /// The id of the node's data directory.
         disk: u64,
-        /// Where it is.
+        /// The node's address and rack.
         site: Site,
-        /// When.
+        /// When the node joined.
         at: TimestampMs,
     },
-    /// Members are there from now on.
+    /// Updates the addresses and racks of members.
     Describe(Vec<(NodeId, Site)>),
-    /// A member is to leave, or to stay after all.
+    /// Starts or cancels the decommissioning of a member.
     Leave {
         /// The member.
         node: NodeId,
-        /// Whether it is to leave.
+        /// `true` to start the decommissioning, `false` to cancel it.
         is_leaving: bool,
         /// As in [`Move`](Self::Move).
         throttle: Option<u64>,
     },
-    /// It has nothing any more, and is no member.
+    /// Removes a member that no longer has any replicas.
     Forget(NodeId),
-    /// Partitions are to be elsewhere.
+    /// Moves partitions to other nodes.
     Move {
-        /// Which, and where.
+        /// The partitions and their targets.
         moves: Vec<Move>,
-        /// Bytes a second for each node and direction until nothing moves any more; 0 for any number, none leaves that as it is.
+        /// Bytes per second for each node and direction, until no moves remain. 0 means unlimited; `None` keeps the current throttle.
         throttle: Option<u64>,
-        /// The cluster has planned that by itself. What people have placed stays where it is.
+        /// The cluster planned these moves automatically. Placements chosen by users are left alone.
         is_planned: bool,
     },
-    /// Moves get on.
+    /// Records the progress of moves.
     Advance {
         /// These leaders may change the voters.
         permitted: Vec<Step>,
-        /// These have: copies that were to leave go.
+        /// These leaders have changed the voters, so the departing replicas are removed.
         done: Vec<Step>,
     },
-    /// Ceilings for moves are set or taken back.
+    /// Sets or removes throttle rates for moves.
     Rates {
-        /// Of this node, or of all that have none of their own.
+        /// The node, or `None` for the default of all nodes without a rate of their own.
         node: Option<NodeId>,
-        /// In bytes a second.
+        /// The rates in bytes per second.
         rates: Vec<(Rate, Option<u64>)>,
     },
-    /// The cluster has gone on with what a node had, without disks that were lost.
+    /// The cluster has continued with one node's data after other disks were lost.
     Recovered {
         /// The node.
         node: NodeId,
-        /// When people accepted that.
+        /// When an operator accepted the loss.
         at: TimestampMs,
     },
 }
 
-/// Where a partition is to be.
+/// The target placement of a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Move {
     /// The partition.
     pub partition: PartitionId,
-    /// The one to lead first; none for where it was before the move that is under way.
+    /// The target nodes, preferred leader first. `None` cancels the ongoing move.
     pub nodes: Option<Vec<NodeId>>,
 }
 
-/// What the leader of a partition has told.
+/// A progress report from the leader of a moving partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Step {
     /// The partition.
     pub partition: PartitionId,
-    /// Of which of its moves.
+    /// Identifies the move that the report refers to.
     pub serial: u64,
-    /// In which it leads.
+    /// The leader's epoch.
     pub epoch: LeaderEpoch,
 }
 
-/// What a node has a ceiling for.
+/// The kind of traffic that a throttle rate limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Archive, Serialize, Deserialize)]
 pub enum Rate {
-    /// What it sends to new copies.
+    /// What a node sends to new replicas.
     Sent,
-    /// What its new copies get.
+    /// What a node's new replicas receive.
     Received,
-    /// What moves between its directories. It has one, and Kafka's tools set this all the same.
+    /// What moves between a node's log directories. A node has only one, but Kafka's tools set this anyway.
     BetweenDirectories,
 }
 
 impl LayoutChange {
-    /// What it changes, for the audit log.
+    /// Describes the change for the audit log.
     pub fn words(&self) -> String {
         match self {
             Self::Admit { site, .. } => format!("the node at {}:{} joins", site.host, site.port),
@@ -107,7 +107,7 @@ impl LayoutChange {
             Self::Move { moves, .. } => {
                 format!("places of {}", ringmain_wire::plural::counted(moves.len(), "partition"))
             }
-            Self::Advance { .. } => "moves get on".to_owned(),
+            Self::Advance { .. } => "moves advance".to_owned(),
             Self::Rates { node: Some(node), .. } => format!("throttles of node {node}"),
             Self::Rates { node: None, .. } => "throttles of all nodes".to_owned(),
             Self::Recovered { node, .. } => format!("the cluster goes on with what node {node} has"),

@@ -1,4 +1,4 @@
-//! What the controller makes of a wish to change the layout.
+//! The controller's decisions on requests to change the layout.
 
 use std::collections::BTreeSet;
 
@@ -10,31 +10,31 @@ use super::{LayoutChange, Move, Site, Step};
 use crate::catalog::{Catalog, Change};
 use crate::controller::{Decided, Refusal};
 
-/// Most members of a cluster: every shard talks to every shard of every other node.
+/// The maximum number of members. Every shard communicates with every shard of every other node.
 pub(crate) const NODES_MAX: usize = 64;
-/// Most partitions of one change.
+/// The maximum number of partitions in one change.
 pub const MOVES_MAX: usize = 10_000;
-/// Longest name of a rack or a host, in bytes.
+/// The maximum length of a rack or host name, in bytes.
 pub const NAME_BYTES_MAX: usize = 255;
-/// Partitions that a message names one by one.
+/// The maximum number of partitions that a message lists by name.
 const NAMED_MAX: usize = 10;
 
-/// Why a partition cannot be sent somewhere.
+/// The reason why a partition cannot be moved to the requested nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Unmovable {
     /// There is no such partition.
     Unknown,
-    /// No node is named.
+    /// The list of nodes is empty.
     Nowhere,
     Twice(NodeId),
     NoMember(NodeId),
     Leaving(NodeId),
-    /// Its topic wants so many copies in sync.
+    /// The topic requires this many in-sync replicas.
     TooFew(u32),
 }
 
 impl Unmovable {
-    /// For people.
+    /// Returns a message for users.
     pub fn words(&self) -> String {
         match self {
             Self::Unknown => "there is no such partition".to_owned(),
@@ -51,7 +51,7 @@ impl Unmovable {
     }
 }
 
-/// Whether a partition can be sent to these nodes.
+/// Checks that a partition can be moved to these nodes.
 pub fn check_move(catalog: &Catalog, id: PartitionId, nodes: &[NodeId]) -> Result<(), Unmovable> {
     let topic = catalog.topic_of(id).ok_or(Unmovable::Unknown)?;
     let (copies, mut named) = (topic.copies(id.index), BTreeSet::new());
@@ -79,13 +79,13 @@ pub fn check_move(catalog: &Catalog, id: PartitionId, nodes: &[NodeId]) -> Resul
     }
 }
 
-/// One of these nodes that is being decommissioned, if a partition on all of them would have nowhere to go.
+/// Returns a node among `nodes` that is being decommissioned, if too few nodes would remain for a partition placed on all of them.
 fn kept_from_leaving(catalog: &Catalog, nodes: &[NodeId]) -> Option<NodeId> {
     let leaving = nodes.iter().copied().find(|node| catalog.layout.leaving.contains(node));
     leaving.filter(|_| nodes.len() > catalog.staying().count())
 }
 
-/// Whether a node may be there.
+/// Validates a node's address and rack.
 pub fn check_site(site: &Site) -> Result<(), String> {
     let is_host = |letter: char| letter.is_alphanumeric() || "-._:[]".contains(letter);
     if site.host.len() > NAME_BYTES_MAX || !site.host.chars().all(is_host) || site.port == 0 {
@@ -94,7 +94,7 @@ pub fn check_site(site: &Site) -> Result<(), String> {
     site.rack.as_deref().map_or(Ok(()), check_rack)
 }
 
-/// Whether a rack may have that name.
+/// Validates a rack name.
 pub fn check_rack(rack: &str) -> Result<(), String> {
     if rack.is_empty() || rack.len() > NAME_BYTES_MAX || rack.chars().any(char::is_control) {
         return Err(format!("the name of a rack has 1 to {NAME_BYTES_MAX} bytes, and no control characters"));
@@ -102,14 +102,14 @@ pub fn check_rack(rack: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Some of these names, and how many more there are.
+/// Lists the first few names and the number of remaining ones.
 pub fn some_of(names: &[impl AsRef<str>]) -> String {
     listed(names.iter().map(|name| name.as_ref().to_owned()))
 }
 
-/// The same of partitions.
+/// Lists the first few partitions by name and the number of remaining ones.
 pub fn named(catalog: &Catalog, ids: &[PartitionId]) -> String {
-    // People know their own topics.
+    // List the users' own topics first, because they recognize those.
     let mut ids = ids.to_vec();
     ids.sort_by_key(|&id| catalog.topic_of(id).is_some_and(|topic| topic.is_internal()));
     listed(ids.into_iter().map(|id| catalog.name_of(id)))
@@ -121,7 +121,7 @@ fn listed(names: impl ExactSizeIterator<Item = String>) -> String {
     if more == 0 { some } else { format!("{some} and {more} more") }
 }
 
-/// Decides, where these nodes have not said that they read such records.
+/// Decides on a layout change. `outdated` has the nodes that have not reported that they can read layout records.
 pub(crate) fn decide(
     catalog: &Catalog,
     wish: LayoutChange,
@@ -149,7 +149,7 @@ pub(crate) fn decide(
             (!permitted.is_empty() || !done.is_empty()).then_some(LayoutChange::Advance { permitted, done })
         }
         LayoutChange::Rates { node, mut rates } => {
-            // Tools take back what nobody has set, and the metadata log keeps every change for ever.
+            // Tools remove rates that were never set, and the metadata log keeps every change forever.
             rates.retain(|&(rate, bytes)| catalog.layout.rate(node, rate) != bytes);
             (!rates.is_empty()).then_some(LayoutChange::Rates { node, rates })
         }
@@ -159,7 +159,7 @@ pub(crate) fn decide(
         }
         LayoutChange::Describe(_) => Some(wish),
     };
-    // A dead node goes without its help.
+    // A dead node can be decommissioned without reporting its level.
     let leaves =
         |node: &NodeId| matches!(&change, Some(LayoutChange::Leave { node: leaving, .. }) if leaving == node);
     match outdated.iter().find(|node| !leaves(node)).filter(|_| change.is_some() && !catalog.has_layout()) {
@@ -168,7 +168,7 @@ pub(crate) fn decide(
     }
 }
 
-/// For who asks while a node may not understand it.
+/// Returns the error for a layout change that `node` may be unable to read.
 pub fn too_early(node: NodeId) -> Refusal {
     let message = format!(
         "node {node} runs an older release, or has not been heard: nodes join and partitions move only once all nodes have run \
@@ -181,7 +181,7 @@ fn refuse<T>(message: String) -> Result<T, Refusal> {
     Err(Refusal { reason: Reason::InvalidRequest, message })
 }
 
-/// The number of a node that joins; none where it has already.
+/// Returns the id for a joining node, or `None` if it is already a member.
 fn admit(catalog: &Catalog, node: Option<NodeId>, disk: u64, site: &Site) -> Result<Option<NodeId>, Refusal> {
     let (members, layout) = (catalog.members(), &catalog.layout);
     if members.iter().any(|member| member.copy == disk) {
@@ -210,7 +210,7 @@ fn admit(catalog: &Catalog, node: Option<NodeId>, disk: u64, site: &Site) -> Res
     }
 }
 
-/// Whether it is news that a node leaves, or stays.
+/// Validates a request to start or cancel decommissioning a node, and returns whether it changes anything.
 fn leave(catalog: &Catalog, node: NodeId, is_leaving: bool) -> Result<bool, Refusal> {
     if !catalog.is_member(node) {
         if is_leaving && catalog.layout.former.contains_key(&node) {
@@ -229,8 +229,8 @@ fn leave(catalog: &Catalog, node: NodeId, is_leaving: bool) -> Result<bool, Refu
         catalog.partitions().filter(|&id| is_leaving && catalog.target(id).len() > left).collect();
     if !stuck.is_empty() {
         return refuse(format!(
-            "{} would be left without node {node}, too few for the copies of {}; let another node join first, or give these \
-             fewer copies with `cluster reassign`",
+            "{} would be left without node {node}, too few for the replicas of {}; let another node join first, or give these \
+             fewer replicas with `cluster reassign`",
             counted(left, "node"),
             named(catalog, &stuck)
         ));
@@ -238,7 +238,7 @@ fn leave(catalog: &Catalog, node: NodeId, is_leaving: bool) -> Result<bool, Refu
     Ok(true)
 }
 
-/// Those that change something.
+/// Validates the moves and returns those that change something.
 fn changed_moves(catalog: &Catalog, mut moves: Vec<Move>) -> Result<Vec<Move>, Refusal> {
     if moves.len() > MOVES_MAX {
         return refuse(format!("{MOVES_MAX} partitions at most are moved by one request"));

@@ -1,12 +1,12 @@
-//! The layout of a cluster: which nodes it has and where they are, who votes on the metadata, and where the copies of partitions are or are
-//! going. A part of the [catalog](super::catalog); logic without IO.
+//! The layout of a cluster: its nodes and their locations, the voters of the metadata log, and the current and target placement of
+//! replicas. Part of the [catalog](super::catalog); logic without IO.
 //!
 //! A move is decided here and carried out by the partition's leader, which is [permitted](ringmain_shard::replica::moves) to change the
-//! voters and tells when it has. Copies that leave keep their records until the metadata says that the move is over, so any controller can
-//! go on with it or take it back.
+//! voters and reports when it has done so. Departing replicas keep their records until the metadata marks the move as complete, so any
+//! controller can continue or cancel it.
 //!
-//! Reading order: `change` (the records), `places` (of one topic), this file, `applying`, `deciding`, `spread` (which nodes are chosen),
-//! `availability` (which nodes are avoided), `planning` (moves that the cluster makes by itself).
+//! Reading order: `change` (the records), `places` (one topic's placement), this file, `applying`, `deciding`, `spread` (which nodes are
+//! chosen), `availability` (which nodes are avoided), `planning` (automatic moves).
 
 mod applying;
 pub mod availability;
@@ -33,114 +33,115 @@ use self::availability::Availability;
 use super::catalog::Catalog;
 use super::level::Level;
 
-/// What the catalog knows of nodes and moves, beside the places that each topic has.
+/// The catalog's state about nodes and moves. The placement of partitions is stored with each topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Layout {
-    /// Rises with every change.
+    /// Incremented on every change.
     edition: u64,
     sites: BTreeMap<NodeId, Site>,
     joined: BTreeMap<NodeId, TimestampMs>,
     leaving: BTreeSet<NodeId>,
-    /// Nodes that have left, with the disks that they had.
+    /// The nodes that have left, with their disk ids.
     former: BTreeMap<NodeId, u64>,
-    /// Who is to vote on the metadata; all members as long as this names none.
+    /// The intended voters of the metadata log. Empty means all members.
     voters: Vec<NodeId>,
     moving: BTreeSet<PartitionId>,
-    /// In bytes a second, until nothing moves any more.
+    /// The throttle rate for moves in bytes per second. Cleared once no moves remain.
     throttle: Option<u64>,
-    /// The same as Kafka's tools set it, of one node or of all, until they take it back.
+    /// The throttle rates set by Kafka's tools, per node or cluster-wide. They stay until they are removed.
     rates: BTreeMap<(Option<NodeId>, Rate), u64>,
-    /// Partitions that were placed: the next topic begins where the last one ended.
+    /// The number of partitions placed so far, so that each topic continues the rotation where the previous one ended.
     placed: u64,
     recoveries: Vec<Recovery>,
     availability: Availability,
 }
 
 impl Layout {
-    /// Rises with every change.
+    /// Returns the version of the layout, which is incremented on every change.
     pub const fn edition(&self) -> u64 {
         self.edition
     }
 
-    /// Where a member is, if the metadata says so.
+    /// Returns a member's address and rack, if the metadata has them.
     pub fn site(&self, node: NodeId) -> Option<&Site> {
         self.sites.get(&node)
     }
 
-    /// The same of all whose hosts are known.
+    /// Returns the address and rack of all members whose host is known.
     pub fn sites(&self) -> impl Iterator<Item = (NodeId, &Site)> {
         self.sites.iter().filter(|(_, site)| !site.host.is_empty()).map(|(&node, site)| (node, site))
     }
 
-    /// The rack of a member.
+    /// Returns the rack of a member.
     pub fn rack(&self, node: NodeId) -> Option<&str> {
         self.site(node)?.rack.as_deref()
     }
 
-    /// When a member joined.
+    /// Returns when a member joined.
     pub fn joined(&self, node: NodeId) -> Option<TimestampMs> {
         self.joined.get(&node).copied()
     }
 
-    /// Members that are being decommissioned.
+    /// Returns the members that are being decommissioned.
     pub const fn leaving(&self) -> &BTreeSet<NodeId> {
         &self.leaving
     }
 
-    /// Nodes that have left, with the disks that they had.
+    /// Returns the nodes that have left, with their disk ids.
     pub const fn former(&self) -> &BTreeMap<NodeId, u64> {
         &self.former
     }
 
-    /// Partitions that are on their way.
+    /// Returns the partitions that are being moved.
     pub const fn moving(&self) -> &BTreeSet<PartitionId> {
         &self.moving
     }
 
-    /// When the cluster has gone on without lost disks.
+    /// Returns the recoveries in which the cluster continued without lost disks.
     pub fn recoveries(&self) -> &[Recovery] {
         &self.recoveries
     }
 
-    /// What is set for one node, or for all that have nothing of their own.
+    /// Returns the throttle rate set for `node`, or the cluster-wide default if `node` is `None`.
     pub fn rate(&self, node: Option<NodeId>, rate: Rate) -> Option<u64> {
         self.rates.get(&(node, rate)).copied()
     }
 
-    /// Bytes a second that a node may send or receive for moves.
+    /// Returns how many bytes per second a node may send or receive for moves.
     pub fn ceiling(&self, node: NodeId, rate: Rate) -> Option<u64> {
         let set = self.rate(Some(node), rate).or_else(|| self.rate(None, rate));
         set.into_iter().chain(self.throttle).min()
     }
 
-    /// Whether any node has such a ceiling.
+    /// Returns whether any node has a throttle rate.
     pub fn is_throttled(&self) -> bool {
         self.throttle.is_some() || !self.rates.is_empty()
     }
 }
 
 impl Catalog {
-    /// Whether the metadata says where nodes and partitions are. Before that, both follow from how the cluster was founded.
+    /// Returns whether the metadata records the placement of nodes and partitions. Until it does, both are derived from how the cluster was
+    /// founded.
     pub fn has_layout(&self) -> bool {
         self.level() >= Level::LAYOUT
     }
 
-    /// Whether a node is in the cluster.
+    /// Returns whether a node is a member of the cluster.
     pub fn is_member(&self, node: NodeId) -> bool {
         self.members().iter().any(|member| member.node == node)
     }
 
-    /// Whether the node with this disk finds its cluster without asking: it knows where another member is, or is the only one.
+    /// Returns whether the node with this disk can find its cluster unaided: it knows the address of another member, or is the only one.
     pub fn shows_the_way(&self, disk: ReplicaId) -> bool {
         self.layout.sites().any(|(other, _)| other != disk.node) || self.members() == [disk]
     }
 
-    /// Members that new copies may go to.
+    /// Returns the members that can take new replicas.
     pub fn staying(&self) -> impl Iterator<Item = NodeId> {
         self.members().iter().map(|member| member.node).filter(|node| !self.layout.leaving.contains(node))
     }
 
-    /// Members that are to vote on the metadata.
+    /// Returns the members that should vote on the metadata log.
     pub fn voters(&self) -> impl Iterator<Item = ReplicaId> {
         self.members().iter().copied().filter(|member| self.votes(member.node))
     }
@@ -149,49 +150,49 @@ impl Catalog {
         self.layout.voters.is_empty() || self.layout.voters.contains(&node)
     }
 
-    /// The nodes that have a copy of a partition, the one to lead first, and last those that it moves away from. None where this is no
-    /// cluster.
+    /// Returns the nodes that have a replica of a partition: the preferred leader first, and the nodes it is moving away from last. Empty
+    /// outside a cluster.
     pub fn copies(&self, id: PartitionId) -> Vec<NodeId> {
         self.topic_of(id).map(|topic| topic.copies(id.index)).unwrap_or_default()
     }
 
-    /// The same without those that it moves away from.
+    /// Returns the nodes that should have a replica of a partition, which excludes those it is moving away from.
     pub fn target(&self, id: PartitionId) -> Vec<NodeId> {
         self.topic_of(id).map(|topic| topic.places.target(id.index)).unwrap_or_default()
     }
 
-    /// The nodes that had it before the move that is under way, or have it where there is none.
+    /// Returns the nodes that had a partition before its ongoing move, or its current nodes if it is not moving.
     pub fn settled(&self, id: PartitionId) -> Vec<NodeId> {
         self.topic_of(id).map(|topic| topic.places.settled(id.index)).unwrap_or_default()
     }
 
-    /// Whether a node has a copy of a partition that exists. One that never had a peer has all there is.
+    /// Returns whether a node has a replica of an existing partition. A node that has never had a peer has all partitions.
     pub fn has_copy(&self, node: NodeId, id: PartitionId) -> bool {
         let copies = self.copies(id);
         copies.is_empty() || copies.contains(&node)
     }
 
-    /// What became of a partition since it came into being, if it has ever moved.
+    /// Returns the move state of a partition, if it has ever moved.
     pub fn placed(&self, id: PartitionId) -> Option<&Placed> {
         self.by_id(id.topic)?.places.placed(id.index)
     }
 
-    /// Whether the copies of a partition elect its leader: there are several, or once were.
+    /// Returns whether a partition's replicas elect its leader, which is the case if it has or ever had several.
     pub fn is_replicated(&self, id: PartitionId) -> bool {
         self.topic_of(id).is_some_and(|topic| topic.places.is_replicated(id.index))
     }
 
-    /// Who votes on a partition until its log names others.
+    /// Returns a partition's initial voters, which apply until its log names others.
     pub fn first_voters(&self, id: PartitionId) -> Voters {
         Voters(self.topic_of(id).map(|topic| topic.places.first_voters(id.index)).unwrap_or_default())
     }
 
-    /// What the copy of a partition is called on a node whose disk is called `disk`.
+    /// Returns the id of a partition's replica on the node whose disk id is `disk`.
     pub fn copy_on(&self, disk: ReplicaId, id: PartitionId) -> ReplicaId {
         self.placed(id).map_or(disk, |placed| placed.copy_on(disk))
     }
 
-    /// The copies that are to vote on a partition now.
+    /// Returns the replicas that should now be the voters of a partition.
     pub fn wanted_copies(&self, id: PartitionId) -> Vec<ReplicaId> {
         if id == PartitionId::METADATA {
             return self.voters().collect();
@@ -199,7 +200,7 @@ impl Catalog {
         self.copies_on(self.target(id), id)
     }
 
-    /// All that there are now, also those that a partition moves away from.
+    /// Returns all current replicas of a partition, including those it is moving away from.
     pub fn present_copies(&self, id: PartitionId) -> Vec<ReplicaId> {
         self.copies_on(self.copies(id), id)
     }
@@ -208,7 +209,7 @@ impl Catalog {
         nodes.into_iter().filter_map(|node| self.disk_of(node)).map(|disk| self.copy_on(disk, id)).collect()
     }
 
-    /// What its leader may do for that.
+    /// Returns which changes to the voters a partition's leader may make.
     pub fn mandate(&self, id: PartitionId) -> Mandate {
         if id == PartitionId::METADATA && self.has_layout() {
             let learners = self.members().iter().copied().filter(|member| !self.votes(member.node));
@@ -218,12 +219,12 @@ impl Catalog {
         self.placed(id).map_or(Mandate::SameNodes, |placed| placed.mandate(settled))
     }
 
-    /// The disk that a member has now.
+    /// Returns a member's current disk id.
     pub fn disk_of(&self, node: NodeId) -> Option<ReplicaId> {
         self.members().iter().copied().find(|member| member.node == node)
     }
 
-    /// All partitions, topic by topic.
+    /// Returns all partitions, topic by topic.
     pub fn partitions(&self) -> impl Iterator<Item = PartitionId> {
         self.topics().flat_map(|topic| topic.partition_ids())
     }

@@ -1,4 +1,4 @@
-//! Where the partitions of one topic are: where they came into being, and of those that have moved since, where they went.
+//! The placement of one topic's partitions: their initial nodes, and the current nodes of those that have moved since.
 
 use std::collections::BTreeMap;
 
@@ -8,15 +8,15 @@ use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionIndex};
 
 use super::Step;
 
-/// Of one topic.
+/// The placement of one topic's partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Places {
-    /// Where partitions came into being, from each of these on; nothing on a node that never had a peer.
+    /// The initial placements, each with the first partition index it applies to. Empty on a node that has never had a peer.
     first: Vec<(u32, Rows)>,
     moved: BTreeMap<PartitionIndex, Placed>,
 }
 
-/// Lists of copies that partitions take in turns.
+/// Replica lists that are assigned to partitions round-robin.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Rows {
     width: usize,
@@ -28,31 +28,32 @@ pub(super) struct Rows {
 pub struct Placed {
     settled: Vec<Seat>,
     moving: Option<Moving>,
-    /// Its only copy when it first moved, if it had no other.
+    /// The partition's sole replica when it first moved, if it had only one.
     alone: Option<ReplicaId>,
-    /// The edition of the layout that has last said where it is to be,
+    /// The layout edition that last set the partition's target.
     serial: u64,
-    /// and the one that has last said anything of it.
+    /// The layout edition that last changed anything about the partition.
     edition: u64,
-    /// The leader of this epoch may change the voters for that.
+    /// The leader of this epoch may change the voters to reach the target.
     permit: Option<LeaderEpoch>,
-    /// The newest that ever had a permit: what leaders before it say is outdated.
+    /// The newest epoch that ever had a permit. Reports from earlier leaders are stale.
     fence: LeaderEpoch,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Moving {
     target: Vec<Seat>,
-    /// Those that it was going to before it was sent elsewhere: they may vote.
+    /// The targets of earlier, superseded moves. They may be voters.
     passed: Vec<Seat>,
     was_permitted: bool,
 }
 
-/// A copy on a node. One that comes back to a node is another one: the one before has forgotten its votes and records.
+/// A replica's assignment to a node. A replica that returns to a node is a new one, because the previous one has lost its votes and
+/// records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Seat {
     node: NodeId,
-    /// The edition of the layout that has put it there; 0 where it came into being.
+    /// The layout edition that assigned the replica, or 0 for the initial placement.
     since: u64,
 }
 
@@ -61,7 +62,7 @@ fn nodes_of<'a>(seats: impl IntoIterator<Item = &'a Seat>) -> Vec<NodeId> {
 }
 
 impl Rows {
-    /// Lists that are equally long.
+    /// Creates rows from replica lists of equal length.
     pub(super) fn of(rows: impl Iterator<Item = Vec<ReplicaId>>) -> Self {
         let mut all = Self::default();
         for row in rows {
@@ -71,7 +72,7 @@ impl Rows {
         all
     }
 
-    /// So many of these each, going round.
+    /// Creates one row of `width` consecutive nodes for each starting position in `ring`.
     pub(super) fn round(ring: &[ReplicaId], width: usize) -> Self {
         let width = width.min(ring.len());
         Self::of((0..ring.len()).map(|first| ring.iter().cycle().skip(first).take(width).copied().collect()))
@@ -85,19 +86,19 @@ impl Rows {
 }
 
 impl Places {
-    /// Whether it is on a node that never had a peer.
+    /// Returns whether there is no placement, as on a node that has never had a peer.
     pub(super) fn is_empty(&self) -> bool {
         self.first.is_empty()
     }
 
-    /// Partitions from `first` on come into being there.
+    /// Sets the initial placement of the partitions from index `first` on.
     pub(super) fn begin(&mut self, first: u32, rows: Rows) {
         if !rows.copies.is_empty() && self.first.last().is_none_or(|(_, last)| *last != rows) {
             self.first.push((first, rows));
         }
     }
 
-    /// Where the first partitions came into being, with the disks that these nodes have now.
+    /// Returns the initial placement of the first partitions, with their nodes' current disks.
     pub(super) fn as_first(&self, current: impl Fn(ReplicaId) -> ReplicaId) -> Rows {
         let Some((_, Rows { width, copies })) = self.first.first() else { return Rows::default() };
         Rows { width: *width, copies: copies.iter().copied().map(current).collect() }
@@ -120,7 +121,7 @@ impl Places {
         self.moved.get_mut(&index)
     }
 
-    /// Where a partition is to be, then the other nodes that have a copy.
+    /// Returns a partition's target nodes, followed by the other nodes that have a replica.
     pub(crate) fn copies(&self, index: PartitionIndex) -> Vec<NodeId> {
         self.placed(index).map_or_else(|| self.first_nodes(index), |placed| nodes_of(placed.seats()))
     }
@@ -142,7 +143,7 @@ impl Places {
         alone.map_or_else(|| self.row(index).to_vec(), |alone| vec![alone])
     }
 
-    /// This edition sends a partition to these nodes. Says whether it is on its way then.
+    /// Sets a partition's target nodes as of layout `edition`. Returns whether the partition is then moving.
     pub(super) fn send(
         &mut self,
         index: PartitionIndex,
@@ -154,7 +155,7 @@ impl Places {
         let placed = self.moved.entry(index).or_insert_with(|| Placed {
             settled: first.iter().map(|copy| Seat { node: copy.node, since: 0 }).collect(),
             moving: None,
-            // It has begun anew with each disk that its node has had.
+            // A sole replica has started afresh with each new disk of its node.
             alone: if let [alone] = first[..] { Some(current(alone)) } else { None },
             serial: edition,
             edition,
@@ -167,12 +168,12 @@ impl Places {
 }
 
 impl Placed {
-    /// The edition of the layout that has last said anything of it.
+    /// Returns the layout edition that last changed anything about the partition.
     pub const fn edition(&self) -> u64 {
         self.edition
     }
 
-    /// The one that has last said where it is to be.
+    /// Returns the layout edition that last set the partition's target.
     pub const fn serial(&self) -> u64 {
         self.serial
     }
@@ -195,7 +196,7 @@ impl Placed {
         ReplicaId { copy: disk.copy.wrapping_add(since), ..disk }
     }
 
-    /// What its leader may do; `settled` gives the replicas that it had before its move.
+    /// Returns what the partition's leader may do. `settled` returns the replicas from before the move.
     pub(super) fn mandate(&self, settled: impl FnOnce() -> Vec<ReplicaId>) -> Mandate {
         Mandate::Permit {
             serial: self.serial,
@@ -215,7 +216,7 @@ impl Placed {
         let is_same =
             target.len() == self.settled.len() && target.iter().all(|seat| self.settled.contains(seat));
         if is_same && !was_permitted {
-            // The voters are those of before: nobody has to do anything.
+            // The voters are unchanged, so there is nothing to do.
             self.settled = target;
             return;
         }
@@ -224,17 +225,17 @@ impl Placed {
         self.moving = Some(Moving { target, passed, was_permitted });
     }
 
-    /// Whether a leader speaks of what is wanted now, and no later one has had a permit.
+    /// Returns whether a leader's report refers to the current target and no later leader has had a permit.
     fn is_current(&self, step: &Step) -> bool {
         step.serial == self.serial && step.epoch >= self.fence
     }
 
-    /// Whether that leader is yet to be permitted to change the voters.
+    /// Returns whether the reporting leader still needs a permit to change the voters.
     pub fn lacks_permit(&self, step: &Step) -> bool {
         self.is_current(step) && self.permit != Some(step.epoch)
     }
 
-    /// Whether the move is over if that leader says so.
+    /// Returns whether this report from a leader completes the move.
     pub fn ends_with(&self, step: &Step) -> bool {
         self.is_current(step) && self.is_moving()
     }

@@ -1,4 +1,4 @@
-//! Moves that a cluster makes by itself: away from nodes that leave, and to more copies for topics that had few for want of nodes.
+//! Plans automatic moves: away from nodes that are being decommissioned, and to add replicas to topics that had too few for lack of nodes.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::controller::REPLICATION_FACTOR_DEFAULT;
 
 const COPIES_WANTED: usize = REPLICATION_FACTOR_DEFAULT as usize;
 
-/// What nodes have, or are going to.
+/// The number of replicas and leaderships per node, including planned ones.
 #[derive(Debug, Default)]
 struct Counts {
     copies: BTreeMap<NodeId, usize>,
@@ -31,12 +31,12 @@ impl Counts {
     }
 }
 
-/// Whether a topic is to get more copies now.
+/// Returns whether a topic should get more replicas now.
 pub fn grows(catalog: &Catalog, topic: &Topic) -> bool {
     topic.wants_copies && catalog.has_layout() && catalog.staying().count() >= COPIES_WANTED
 }
 
-/// Partitions that are to be sent somewhere, with how many copies each is to have.
+/// Returns the partitions that need a move, each with its intended number of replicas.
 pub fn unplanned(catalog: &Catalog) -> impl Iterator<Item = (PartitionId, usize)> {
     let leaving = catalog.layout.leaving();
     let topics = catalog.topics().map(|topic| (topic, grows(catalog, topic)));
@@ -50,14 +50,14 @@ pub fn unplanned(catalog: &Catalog) -> impl Iterator<Item = (PartitionId, usize)
     })
 }
 
-/// Where they go, so many at most; only to nodes that are there.
+/// Plans at most `moves_max` new moves, only to nodes that are available.
 pub fn plan(catalog: &Catalog, is_there: impl Fn(NodeId) -> bool, moves_max: usize) -> Vec<Move> {
     let unplanned: BTreeMap<PartitionId, usize> = unplanned(catalog).collect();
     if unplanned.is_empty() {
         return Vec::new();
     }
     let mut counts = Counts::default();
-    // Those that get more copies are placed anew: where they are now says nothing.
+    // Partitions that gain replicas are placed afresh, so their current nodes do not count.
     let counts_already =
         |id: &PartitionId| unplanned.get(id).is_none_or(|&wanted| wanted == catalog.target(*id).len());
     catalog.partitions().filter(counts_already).for_each(|id| counts.add(&catalog.target(id)));
@@ -67,7 +67,7 @@ pub fn plan(catalog: &Catalog, is_there: impl Fn(NodeId) -> bool, moves_max: usi
         if moves.len() == MOVES_MAX {
             break;
         }
-        // One that is on its way to a node that leaves takes no more room than it has.
+        // Redirecting an ongoing move away from a leaving node does not count against the limit.
         let is_new = !catalog.layout.moving().contains(&id);
         if is_new && room == 0 {
             continue;
@@ -84,8 +84,8 @@ pub fn plan(catalog: &Catalog, is_there: impl Fn(NodeId) -> bool, moves_max: usi
     moves
 }
 
-/// The nodes of `before` that stay, and as many of the `free` ones as are lacking; none where there are too few, or where a rack
-/// would have a copy more because a node of another one is away.
+/// Chooses the nodes of `before` that stay, plus as many `free` nodes as are missing. Returns `None` if there are too few, or if a rack
+/// would get an extra replica only because a node in another rack is unavailable.
 fn choose(
     before: &[NodeId],
     wanted: usize,

@@ -1,16 +1,16 @@
-//! Which nodes are chosen: over racks first, then over nodes.
+//! Chooses nodes for replicas and voters, spreading them over racks first and then over nodes.
 //!
-//! Every node works out for itself where a new topic is and who votes on the metadata, and again at each start. So [`rows`] and [`voters`]
-//! belong to the format of the metadata log, and give the same for ever.
+//! Every node independently computes the placement of a new topic and the voters of the metadata log, and recomputes them at each start. So
+//! [`rows`] and [`voters`] are part of the metadata log's format, and their results must never change.
 
 use std::collections::BTreeMap;
 
 use ringmain_wire::ids::NodeId;
 
-/// A node, with its rack. One without is like a rack of its own.
+/// A node and its rack. A node without a rack counts as a rack of its own.
 pub type Racked<'a> = (NodeId, Option<&'a str>);
 
-/// How many of `chosen` fail together with a node.
+/// Returns how many of `chosen` share a rack with a node, and so would fail together with it.
 pub fn sharing((_, rack): Racked<'_>, chosen: &[Racked<'_>]) -> usize {
     chosen.iter().filter(|(_, other)| rack.is_some() && *other == rack).count()
 }
@@ -19,12 +19,12 @@ pub fn sharing((_, rack): Racked<'_>, chosen: &[Racked<'_>]) -> usize {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Avoided<'a> {
     pub(super) nodes: &'a [NodeId],
-    /// How many replicas a partition needs to take records. So many avoid these nodes even if that puts them into one rack; for the
-    /// others racks come first, because an outage ends and the placement stays.
+    /// The number of replicas that a partition needs to accept records. That many avoid these nodes even if they end up in one rack. For
+    /// the others, rack spread takes priority, because an outage ends but the placement stays.
     pub(super) replicas_needed: usize,
 }
 
-/// So many of these, each from a rack that has had least; among equals one that is not avoided, and then the one that stands first.
+/// Chooses `count` nodes, each from a least-used rack. Ties go to a node that is not avoided, then to the earliest one.
 fn choose<'a>(nodes: impl Iterator<Item = Racked<'a>>, count: usize, avoided: Avoided<'_>) -> Vec<NodeId> {
     let (mut left, mut chosen): (Vec<_>, Vec<_>) = (nodes.collect(), Vec::new());
     let cost = |node: Racked<'_>, chosen: &[Racked<'_>]| {
@@ -39,14 +39,15 @@ fn choose<'a>(nodes: impl Iterator<Item = Racked<'a>>, count: usize, avoided: Av
     chosen.into_iter().map(|(node, _)| node).collect()
 }
 
-/// A list of `width` nodes for each node that leads. Partitions take them by index, and partition `first` gets the one whose `turn` it is.
+/// Returns a list of `width` nodes for each possible leader. Partitions use the lists by index, rotated so that partition `first` gets list
+/// number `turn`.
 pub(super) fn rows(
     nodes: &[Racked<'_>],
     width: usize,
     (first, turn): (u32, u64),
     avoided: Avoided<'_>,
 ) -> Vec<Vec<NodeId>> {
-    // The first of each rack, then the second of each: neighbours are in different racks.
+    // Order by the first node of each rack, then the second, and so on, so that neighbours are in different racks.
     let mut counted: BTreeMap<&str, usize> = BTreeMap::new();
     let mut rank = |rack| {
         let count = counted.entry(rack).or_default();
@@ -68,8 +69,9 @@ pub(super) fn rows(
     leaders.into_iter().map(|leader| choose(from(leader), width, avoided)).collect()
 }
 
-/// Who votes on the metadata among these: five of five or more, else three. Of two, both only if they did before: they would need each
-/// other. Three also where five would give one rack a majority, and three do not. Who has voted goes on as far as racks allow.
+/// Chooses the voters of the metadata log: five of five or more nodes, otherwise three. Of two nodes, both vote only if they did before,
+/// because each would depend on the other. Three are also chosen if five would give one rack a majority and three would not. Previous
+/// voters are kept as far as racks allow.
 pub(super) fn voters(nodes: &[Racked<'_>], before: &[NodeId]) -> Vec<NodeId> {
     let (old, new): (Vec<Racked<'_>>, Vec<_>) = nodes.iter().partition(|(node, _)| before.contains(node));
     let count = match nodes.len() {

@@ -159,7 +159,7 @@ fn topics_of_a_lone_node_get_three_copies_with_the_third_node_and_all_nodes_lead
 fn a_node_leaves_only_where_all_its_copies_have_somewhere_to_go_and_its_number_is_not_given_again() {
     let mut catalog = cluster(3);
     let refusal = leave(&mut catalog, 1).unwrap_err();
-    assert!(refusal.contains("too few for the copies of topic-1/0"), "{refusal}");
+    assert!(refusal.contains("too few for the replicas of topic-1/0"), "{refusal}");
     ask(&mut catalog, admission(40)).unwrap();
     assert_eq!(leave(&mut catalog, 1), Ok(true));
     assert_eq!(ask(&mut catalog, LayoutChange::Forget(NodeId(1))), Ok(false), "it still has a copy");

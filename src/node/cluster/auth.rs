@@ -36,13 +36,13 @@ fn bypass_warning(node: NodeId) -> String {
 }
 
 impl ShardHost {
-    /// This shard on a node that is started with `--auth` set to `demand`. `secret` has to be new with each start and each shard.
+    /// Configures this shard for a node started with `--auth` set to `demand`. `secret` must be unique to each run and shard.
     #[must_use]
     pub fn with_auth(self, demand: Demand, secret: &[u8; 32]) -> Self {
         self.with_logins(Logins::new(demand, secret))
     }
 
-    /// Enforces the recorded login mode from the start, before any client connects.
+    /// Enforces the recorded authentication mode at startup, before any client connects.
     pub(crate) fn begin_auth(&mut self) {
         if self.access.login_desk.logins.is_bypassed && self.state.identity.shard == ShardId(0) {
             warn!(target: "ringmain::audit", "{}", bypass_warning(self.state.identity.node));
@@ -57,13 +57,13 @@ impl ShardHost {
             && (peer.shard, self.state.identity.shard) == (ShardId(0), ShardId(0))
             && links.version(peer.node) >= SAFEGUARDS_VERSION
         {
-            // The connection is new and has room. If it is lost, the next one carries the report.
+            // The connection is new, so its queue is not full. If it is lost, the next one carries the report.
             let _ = links
                 .send(peer, encode(Kind::AuthMode, &AuthMode { demand: configured as u8, is_bypassed }, []));
         }
     }
 
-    /// A peer reports its setting.
+    /// Handles a peer's report of its setting.
     pub(super) fn handle_auth_mode(
         &mut self,
         from: Peer,
@@ -80,7 +80,7 @@ impl ShardHost {
         self.enforce_logins(self.demand_of_cluster(), effects);
     }
 
-    /// On shard 0: follows the cluster's login mode, and as the controller records the members' settings.
+    /// On shard 0: follows the cluster's authentication mode, and as the controller records the members' settings.
     pub(super) fn poll_auth(&mut self, effects: &mut Effects<Mail>) {
         if let (Some(cluster), Some(links)) = (&mut self.state.cluster, &self.state.links) {
             cluster.peer_modes.0.retain(|node, _| links.others().any(|other| other == *node));
@@ -92,7 +92,7 @@ impl ShardHost {
         if !self.state.is_controller() || self.state.metadata_level() < Level::SAFEGUARDS {
             return;
         }
-        // A node that is started for a repair changes nothing, whatever its --auth.
+        // A node that is started for a repair does not affect the mode, whatever its --auth.
         let reported = |node: NodeId| {
             let Logins { configured, is_bypassed, .. } = self.access.login_desk.logins;
             if node == self.state.identity.node {
@@ -107,7 +107,7 @@ impl ShardHost {
         }
     }
 
-    /// The login mode that this node has to enforce.
+    /// Returns the authentication mode that this node must enforce.
     fn demand_of_cluster(&self) -> Demand {
         let Logins { configured, is_bypassed, .. } = self.access.login_desk.logins;
         if is_bypassed {
@@ -117,7 +117,7 @@ impl ShardHost {
         reported.map(demand_of).fold(configured.max(self.state.catalog.auth().demand()), Demand::max)
     }
 
-    /// Puts a login mode in force on this shard, and closes the connections that it would not have admitted as they are.
+    /// Applies an authentication mode on this shard, and closes the connections that it would not have admitted in their current state.
     pub(super) fn enforce_logins(&mut self, demand: Demand, effects: &mut Effects<Mail>) {
         self.state.guard_peer_port(demand, effects);
         let logins = &mut self.access.login_desk.logins;
@@ -136,7 +136,7 @@ impl ShardHost {
                 info!(target: "ringmain::audit", "this node enforces --auth {mode} from now on: no member of its cluster is stricter any more");
             }
         }
-        // A certificate names its user only when a connection is accepted.
+        // A certificate is mapped to its user only when a connection is accepted.
         let reads_certificates = before == Demand::Off && logins.certificates.is_some();
         for (&id, connection) in &mut self.clients.connections {
             let client = connection.client();
@@ -149,7 +149,7 @@ impl ShardHost {
         }
     }
 
-    /// On shard 0: what `cluster health` reports about logins.
+    /// On shard 0: returns the authentication problems for `cluster health`.
     pub(super) fn auth_problems(&self) -> Vec<String> {
         let here = self.access.login_desk.logins.is_bypassed.then_some(self.state.identity.node);
         let elsewhere = self.state.cluster.iter().flat_map(|cluster| {
@@ -179,7 +179,7 @@ impl AccessControl {
 }
 
 impl ShardState {
-    /// A peer needs no login, so where logins are required it has to show a certificate, whatever this node's own flags say.
+    /// Requires peers to present a certificate if authentication is required, regardless of this node's flags, since peers do not log in.
     pub(super) fn guard_peer_port(&mut self, demand: Demand, effects: &mut Effects<Mail>) {
         if let Some(links) = &mut self.links
             && demand.max(self.catalog.auth().demand()) == Demand::Required

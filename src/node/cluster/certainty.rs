@@ -1,5 +1,5 @@
-//! Answers that are true only if this node still leads a partition. It may have been replaced a moment ago, so they wait until most copies
-//! have [answered](ringmain_shard::replica::roll_call).
+//! Holds back responses that are valid only if this node still leads a partition. It may just have been replaced, so they wait until a
+//! majority of the replicas has [confirmed its leadership](ringmain_shard::replica::roll_call).
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
@@ -11,18 +11,18 @@ use ringmain_wire::ids::PartitionId;
 
 use super::Cluster;
 
-/// How long an answer waits for other nodes, before its client is told to ask again.
+/// How long a response waits for confirmation before its client is told to retry.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// An answer that waits no longer.
+/// A response that is no longer held back.
 #[derive(Debug)]
 pub(crate) struct Released<T> {
     pub(crate) answer: T,
-    /// Else its client is to look for the leader anew.
+    /// Whether leadership was confirmed. If not, the client must look up the leader again.
     pub(crate) holds: bool,
 }
 
-/// Answers that wait, oldest first for each partition.
+/// Responses that wait for leadership confirmation, oldest first for each partition.
 #[derive(Debug)]
 pub(crate) struct Uncertain<T>(BTreeMap<PartitionId, VecDeque<(RollCall, Mono, T)>>);
 
@@ -41,7 +41,7 @@ impl<T> Uncertain<T> {
         self.0.values().filter_map(VecDeque::front).map(|&(_, until, _)| until).min()
     }
 
-    /// Takes an answer that rests on that partition. Gives it back where nobody has to be asked.
+    /// Holds a response that depends on leading partition `id`. Returns it immediately if no confirmation has to be awaited.
     pub(crate) fn hold(
         &mut self,
         now: Mono,
@@ -50,7 +50,7 @@ impl<T> Uncertain<T> {
         id: PartitionId,
         answer: T,
     ) -> Option<Released<T>> {
-        // A cluster has partitions that are not replicated, too.
+        // A cluster also has partitions that are not replicated.
         let Some(Cluster { replicas, .. }) = cluster.filter(|cluster| cluster.replicas.epoch(id).is_some())
         else {
             return Some(Released { answer, holds: store.partition(id).is_some() });
@@ -63,7 +63,7 @@ impl<T> Uncertain<T> {
         None
     }
 
-    /// Those that have waited enough; all where the shard `is_closing`.
+    /// Returns the responses that are confirmed, refuted or timed out; all of them if the shard `is_closing`.
     pub(crate) fn release(
         &mut self,
         now: Mono,

@@ -1,5 +1,5 @@
-//! Where clients find what another node leads: nodes tell each other where clients reach them, and those without a copy of a
-//! partition who leads it.
+//! Lets clients find partitions that another node leads: nodes exchange their client addresses, and leaders announce themselves to the
+//! nodes without a replica.
 
 use std::collections::BTreeMap;
 
@@ -17,24 +17,24 @@ use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::peer::{Kind, Links, Peer, PeerFrame, encode};
 
-/// Partitions in one frame.
+/// Maximum number of partitions per frame.
 const LEADS_MAX: usize = 16_384;
 
-/// What other nodes have said for clients.
+/// What other nodes have announced for use by clients.
 #[derive(Debug, Default)]
 pub(super) struct Announcements {
-    /// Where Kafka clients reach them, by the listener.
+    /// Their Kafka addresses, by listener.
     kafka: BTreeMap<(NodeId, Listener), (String, u16)>,
-    /// Where native clients do.
+    /// Their native addresses.
     native: BTreeMap<NodeId, ShardPorts>,
-    /// The host at which native clients are to look for this node; empty for the one at which other nodes find it.
+    /// The host advertised to native clients for this node; if empty, the one at which other nodes reach it.
     native_host: String,
-    /// Leaders that other shards of this node have not been told of.
+    /// Leader changes that the other shards of this node have not been notified of.
     pub(super) leaders: Vec<LeaderChange>,
 }
 
 impl Announcements {
-    /// A node has left the cluster.
+    /// Forgets a node that has left the cluster.
     pub(super) fn forget(&mut self, node: NodeId) {
         self.kafka.retain(|(of, _), _| *of != node);
         self.native.remove(&node);
@@ -42,21 +42,21 @@ impl Announcements {
 }
 
 impl Cluster {
-    /// Native clients of other nodes are told to look for this one at `host`.
+    /// Sets the `host` that other nodes advertise for this one to their native clients.
     pub(crate) fn set_native_host(&mut self, host: String) {
         self.announcements.native_host = host;
     }
 
-    /// Kafka clients reach another node there; nowhere if the port is 0.
+    /// Records another node's Kafka address; port 0 means that it has none.
     pub(crate) fn note_kafka_address(&mut self, node: NodeId, listener: Listener, host: String, port: u16) {
         self.announcements.kafka.insert((node, listener), (host, port));
     }
 }
 
 impl ShardHost {
-    /// Where Kafka clients are told to connect to a node, this one too; `None` as far as that is not known.
+    /// Returns the advertised Kafka address of any node, including this one; `None` if unknown.
     fn told_kafka_address(&self, node: NodeId) -> Option<(&str, u16)> {
-        // Where there are both, people know the one without TLS.
+        // If there are both, prefer the one without TLS, which operators recognize.
         [Listener::Kafka, Listener::KafkaTls].into_iter().find_map(|listener| {
             if node != self.state.identity.node {
                 return self.state.last_kafka_address(node, listener);
@@ -66,20 +66,21 @@ impl ShardHost {
         })
     }
 
-    /// The same, as people write it; empty where it is not known.
+    /// Formats a node's advertised Kafka address as `host:port`; empty if unknown.
     pub(super) fn written_kafka_address(&self, node: NodeId) -> String {
         self.told_kafka_address(node).map(|(host, port)| written(host, port)).unwrap_or_default()
     }
 
-    /// Nodes that send Kafka clients to one address, where only one of them answers: the first of them, and all in words.
+    /// Finds nodes that advertise the same Kafka address, where only one of them can respond. Returns the first node of each set and a
+    /// message naming all.
     pub(super) fn shared_kafka_addresses(&self) -> Vec<(NodeId, String)> {
         let Some(links) = &self.state.links else { return Vec::new() };
-        // What others have said before they were gone may no longer be so.
+        // The announcements of disconnected nodes may be stale.
         let others = links.status().filter(|status| status.connected > 0).map(|status| status.node);
         let mut sharing: BTreeMap<_, Vec<NodeId>> = BTreeMap::new();
         for node in others.chain([self.state.identity.node]) {
             let Some((host, port)) = self.told_kafka_address(node) else { continue };
-            // Loopback is another place on each host, and this one's is where nodes are found over loopback.
+            // Loopback addresses differ per host. Nodes that are reached over loopback are on this host.
             let found = if is_loopback(host) { found_at(links, node) } else { String::new() };
             let place = if is_loopback(&found) { String::new() } else { found };
             sharing.entry((place, host, port)).or_default().push(node);
@@ -98,7 +99,7 @@ impl ShardHost {
         told.collect()
     }
 
-    /// Tells a peer that was just connected what clients of its node need.
+    /// Sends a newly connected peer the information that its clients need.
     pub(super) fn tell_announcements(&mut self, peer: Peer) {
         let [listens, listens_tls] = [Listener::Kafka, Listener::KafkaTls].map(|listener| {
             let (host, kafka_port) = self.kafka.told_at(listener);
@@ -109,7 +110,7 @@ impl ShardHost {
         let ports = self.state.identity.endpoints.iter().map(|endpoint| endpoint.port).collect();
         let shard_ports = ShardPorts { host: host.unwrap_or_default(), ports };
         if let Some(links) = &mut self.state.links {
-            // Said again with the next connection, if this one is lost.
+            // If this connection is lost, the next one resends it.
             let _ = links.send(peer, encode(Kind::Listens, &listens, []));
             let _ = links.send(peer, encode(Kind::ShardPorts, &shard_ports, []));
             if links.version(peer.node) >= KAFKA_TLS_VERSION {
@@ -125,7 +126,7 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// Where native clients reach the other nodes, whether those can be reached from here or not.
+    /// Returns the native endpoints of the other nodes, whether or not they are reachable from here.
     pub(crate) fn native_endpoints(&self) -> Vec<NodeEndpoints> {
         let told = self.cluster.iter().flat_map(|cluster| &cluster.announcements.native);
         let endpoints = told.map(|(&node, ShardPorts { host, ports })| NodeEndpoints {
@@ -136,24 +137,24 @@ impl ShardState {
         endpoints.collect()
     }
 
-    /// Where Kafka clients reach another node; `None` while it cannot be reached itself, or serves none.
+    /// Returns another node's Kafka address; `None` while the node is unreachable, or if it serves no Kafka clients.
     pub(crate) fn kafka_address(&self, node: NodeId, listener: Listener) -> Option<(&str, u16)> {
         let is_reached = self.links.as_ref()?.reaches(node);
         self.last_kafka_address(node, listener).filter(|_| is_reached)
     }
 
-    /// The same, whether it can be reached from here or not.
+    /// Returns another node's last announced Kafka address, whether or not the node is reachable from here.
     pub(crate) fn last_kafka_address(&self, node: NodeId, listener: Listener) -> Option<(&str, u16)> {
         let (host, port) = self.cluster.as_ref()?.announcements.kafka.get(&(node, listener))?;
         (*port > 0).then_some((host, *port))
     }
 
-    /// Who leads a partition, as clients are told that go there themselves: nobody where this is not known for certain.
+    /// Returns a partition's leader and epoch for clients that connect to leaders; no leader if it is not known for certain.
     pub(crate) fn known_leader(&self, id: PartitionId) -> (Option<NodeId>, LeaderEpoch) {
         self.known_leader_among(id, &self.catalog.copies(id))
     }
 
-    /// The same where its copies are known.
+    /// Like `known_leader`, for a partition whose replicas are already known.
     pub(crate) fn known_leader_among(
         &self,
         id: PartitionId,
@@ -164,7 +165,7 @@ impl ShardState {
         (leader.filter(|_| is_certain), epoch)
     }
 
-    /// Leaders of this shard's partitions have changed: nodes without a copy are told of those that are led here now.
+    /// Handles leader changes of this shard's partitions: announces those that are now led here to the nodes without a replica.
     pub(super) fn announce(&mut self, changes: &[LeaderChange]) {
         let here = changes.iter().filter(|change| change.leader == Some(self.identity.node));
         let led: Vec<_> = here.map(|change| (change.partition, change.epoch)).collect();
@@ -178,7 +179,7 @@ impl ShardState {
 
     fn tell_leads(&mut self, peer: Peer, led: &[(PartitionId, LeaderEpoch)]) {
         let is_news = |id| {
-            // A copy that comes or goes may not hear its leader.
+            // A replica that is being added or removed may not hear from its leader.
             id != PartitionId::METADATA
                 && (self.catalog.placed(id).is_some() || !self.catalog.copies(id).contains(&peer.node))
         };
@@ -186,12 +187,12 @@ impl ShardState {
         let Some(links) = &mut self.links else { return };
         for partitions in news.chunks(LEADS_MAX) {
             let leads = Leads { partitions: partitions.to_vec() };
-            // Said again with the next connection, if this one is lost.
+            // If this connection is lost, the next one resends it.
             let _ = links.send(peer, encode(Kind::Leads, &leads, []));
         }
     }
 
-    /// Another node says where Kafka clients reach it.
+    /// Handles another node's announcement of its Kafka address.
     pub(super) fn handle_listens(&mut self, from: Peer, listener: Listener, frame: &PeerFrame<'_>) {
         let Ok(Listens { mut kafka_host, kafka_port }) = frame::decode(frame.body) else {
             return warn!(
@@ -205,7 +206,7 @@ impl ShardState {
         cluster.note_kafka_address(from.node, listener, kafka_host, kafka_port);
     }
 
-    /// Another node says where native clients reach it.
+    /// Handles another node's announcement of its native ports.
     pub(super) fn handle_shard_ports(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(ShardPorts { host, ports }) = frame::decode(frame.body) else {
             return warn!(
@@ -216,14 +217,14 @@ impl ShardState {
         let found = found_at(links, from.node);
         let host = if host.is_empty() { found.clone() } else { host };
         if is_loopback(&host) && !is_loopback(&found) {
-            // Clients of this host would find whoever listens there.
+            // Local clients would reach whatever listens on this host's loopback port.
             cluster.announcements.native.remove(&from.node);
         } else {
             cluster.announcements.native.insert(from.node, ShardPorts { host, ports });
         }
     }
 
-    /// Another node says which partitions it leads, of those that this one has no copy of.
+    /// Handles another node's announcement of the partitions that it leads and that have no replica here.
     pub(super) fn handle_leads(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(Leads { partitions }) = frame::decode(frame.body) else {
             return warn!(
@@ -236,11 +237,11 @@ impl ShardState {
     }
 }
 
-/// The host at which another node is found, as clients write it.
+/// Returns the host at which another node is reached, in the form that clients use.
 fn found_at(links: &Links, node: NodeId) -> String {
     let status = links.status().find(|status| status.node == node);
     let mut host = status.map(|status| status.address.host).unwrap_or_default();
-    // An address with colons stands in brackets only where a port follows.
+    // An address with colons is bracketed only when a port follows.
     host.retain(|letter| !matches!(letter, '[' | ']'));
     host
 }

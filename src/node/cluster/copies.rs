@@ -1,4 +1,4 @@
-//! What copies of partitions say, to frames and back: many partitions a frame, batches as slices behind them.
+//! Converts replication messages to and from frames. A frame carries messages for many partitions, followed by their batches as slices.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -18,20 +18,20 @@ use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 use crate::peer::{Kind, Peer, PeerFrame, QUEUE_BYTES_MAX, encode};
 
-/// Bytes of batches in one frame; one message goes in any case.
+/// Maximum bytes of batches per frame, though one message always fits.
 const FRAME_BYTES: usize = 2 << 20;
-/// Messages in one frame.
+/// Maximum number of messages per frame.
 const FRAME_PARTS: usize = 4_096;
-/// Bytes that a connection takes and that are left to answers and other small frames: who waits for one may not get another.
+/// Send queue bytes reserved for responses and other small frames, since a lost response may not be sent again.
 const LEFT_TO_OTHERS: usize = 64 << 10;
-/// Messages that wait for a node to have its say. One that cannot reach this node never has it.
+/// Maximum number of messages queued for a node that has not been heard from yet, which never happens if it cannot reach this node.
 const UNHEARD_PARTS: usize = 4 * FRAME_PARTS;
 
 const _: () =
     assert!(FRAME_BYTES_MAX_DEFAULT as usize + LEFT_TO_OTHERS < QUEUE_BYTES_MAX, "one batch always fits");
 
 impl ShardHost {
-    /// Copies on another node say something to those here.
+    /// Handles a frame of replication messages from another node.
     pub(super) fn handle_copies(
         &mut self,
         now: Mono,
@@ -56,7 +56,7 @@ impl ShardHost {
         }
     }
 
-    /// A copy on another node says something to the one here.
+    /// Handles one message from a replica on another node.
     pub(super) fn handle_copy(
         &mut self,
         now: Mono,
@@ -79,7 +79,7 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// Puts what copies here have to say behind what waits for the same peer.
+    /// Moves the local replicas' outgoing messages to the backlog of each peer.
     fn sort_copies(&mut self) {
         while let Some((node, message)) =
             self.cluster.as_mut().and_then(|cluster| cluster.replicas.poll_message(&self.store))
@@ -92,8 +92,8 @@ impl ShardState {
         }
     }
 
-    /// There is a new connection to a peer, and another process behind it, perhaps. That copies there may begin anew was found out about the
-    /// one before: this one may have forgotten more votes.
+    /// Drops the queued restart messages for a peer that has reconnected, possibly as a new process. They were decided for the previous
+    /// process, and the new one may have forgotten more votes.
     pub(super) fn take_restarts_back(&mut self, peer: Peer) {
         self.sort_copies();
         if let Some(messages) = self.cluster.as_mut().and_then(|cluster| cluster.backlog.get_mut(&peer)) {
@@ -101,7 +101,7 @@ impl ShardState {
         }
     }
 
-    /// Sends what copies here have to say.
+    /// Sends the local replicas' outgoing messages.
     pub(super) fn send_copies(&mut self) {
         self.sort_copies();
         let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };
@@ -112,7 +112,7 @@ impl ShardState {
         for (&peer, messages) in &mut cluster.backlog {
             let may_speak = may_begin && cluster.past.has_heard(peer.node, links);
             if !may_speak {
-                // The oldest were said again since.
+                // The oldest messages have been repeated since.
                 messages.drain(..messages.len().saturating_sub(UNHEARD_PARTS));
             }
             while may_speak && !messages.is_empty() {
@@ -124,18 +124,18 @@ impl ShardState {
                 }
             }
         }
-        // Of a peer that is gone nothing is kept: when it is back, it is asked where it is.
+        // Drop the backlog of a disconnected peer: when it returns, it is asked for its position.
         cluster.backlog.retain(|peer, messages| !messages.is_empty() && links.connected().contains(peer));
         cluster.replicas.note_congested(cluster.backlog.keys().map(|peer| peer.node).collect());
     }
 }
 
-/// As many messages as fit a frame of `room` bytes.
+/// Takes as many messages as fit into a frame of `room` bytes.
 fn take_frame(messages: &mut VecDeque<Message>, room: usize) -> (Vec<CopyPart>, Vec<Bytes>) {
     let (mut parts, mut payload, mut bytes) = (Vec::new(), Vec::new(), 0);
     while let Some(message) = messages.front() {
         let more = payload_bytes(&message.body);
-        // Heads take some room too.
+        // The message headers take space too.
         let fits = bytes + more + 200 * (parts.len() + 1) <= room.min(FRAME_BYTES);
         let is_alone = parts.is_empty() && more + 200 <= room;
         if parts.len() == FRAME_PARTS || !fits && !is_alone {
@@ -219,7 +219,7 @@ fn part_of(message: Message, payload: &mut Vec<Bytes>) -> CopyPart {
     CopyPart { partition, epoch, copy: from.copy, word }
 }
 
-/// The next `length` bytes of a frame's payload.
+/// Takes the next `length` bytes of a frame's payload.
 fn take(payload: &mut &[u8], length: u32, frame: &PeerFrame<'_>) -> Option<Bytes> {
     let (bytes, rest) = payload.split_at_checked(length as usize)?;
     *payload = rest;

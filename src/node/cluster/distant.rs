@@ -1,6 +1,7 @@
-//! Records of partitions that have no copy on this node: read on one that has, and kept until a client here takes them.
+//! Serves fetches for partitions without a local replica: reads the records from a node that has one, and caches them until a local client
+//! takes them.
 //!
-//! What was read for one fetch and came too late for it is there for the next, which asks for the same offset.
+//! Records that arrive too late for one fetch are available to the next, which requests the same offset.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -25,41 +26,41 @@ use crate::host::mail::{Mail, RequestNumber};
 use crate::host::requests::{Asker, LocalFetch};
 use crate::peer::{Kind, Peer, PeerFrame, encode};
 
-/// Bytes asked for at once; one batch comes in any case.
+/// Maximum bytes per remote read, though one batch is always returned.
 const READ_BYTES_MAX: usize = 1 << 20;
-/// Records that nobody takes any more go when there are more than that.
+/// The cache size beyond which the oldest records are evicted.
 const KEPT_BYTES_MAX: usize = 32 << 20;
-/// How long the other node waits for records.
+/// Bounds on how long the other node waits for records.
 const WAIT_MIN: Duration = Duration::from_millis(50);
 const WAIT_MAX: Duration = Duration::from_secs(5);
-/// How much later than that its answer may come, and how long records are kept for whoever asked for them.
+/// How long after that wait the response may arrive, and how long records are cached for the fetch that requested them.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Where something is read.
+/// A read position.
 pub(crate) type Place = (PartitionId, Offset);
 
-/// What this shard reads on other nodes, by place.
+/// This shard's reads on other nodes, by position.
 #[derive(Debug, Default)]
 pub(crate) struct RemoteReads {
     readings: BTreeMap<Place, Reading>,
     kept_bytes: usize,
-    /// Nothing is too old before.
+    /// Nothing expires before this time.
     due: Option<Mono>,
 }
 
-/// One place.
+/// The remote read at one position.
 #[derive(Debug)]
 struct Reading {
-    /// As the other node told it last.
+    /// The other node's last response.
     told: FetchedPart,
     batches: Bytes,
-    /// The question that is on its way.
+    /// The number of the request in flight.
     asked: Option<u64>,
-    /// Shares of fetches that wait for its answer.
+    /// The sub-fetches that wait for its response.
     waiting: Vec<RequestNumber>,
-    /// How many of them have not taken it yet.
+    /// How many of them have not taken the records yet.
     takers: usize,
-    /// Until then it is waited for, or kept.
+    /// The deadline for the response, or the expiry of the cached records.
     until: Mono,
 }
 
@@ -72,12 +73,12 @@ impl RemoteReads {
         self.due = Some(self.due.map_or(until, |due| due.min(until)));
     }
 
-    /// What is kept for clients.
+    /// Returns the memory of the cached records.
     pub(crate) fn memory(&self) -> MemoryOwner {
         MemoryOwner { name: "other nodes' records", bytes: self.kept_bytes, bytes_max: Some(KEPT_BYTES_MAX) }
     }
 
-    /// Bytes that can be taken at a place; an error counts as something to tell.
+    /// Returns the cached bytes at a position, or the error to report.
     fn readable(&self, place: Place) -> Result<usize, Reason> {
         match self.readings.get(&place) {
             Some(Reading { told: FetchedPart { error: Some(code), .. }, .. }) => Err(*code),
@@ -86,7 +87,7 @@ impl RemoteReads {
         }
     }
 
-    /// Whether the other node has to be asked for what stands there.
+    /// Whether the records at a position have to be requested from the other node.
     fn lacks(&self, place: Place) -> bool {
         let is_settled = |reading: &Reading| {
             reading.asked.is_some() || reading.told.error.is_some() || !reading.batches.is_empty()
@@ -108,7 +109,7 @@ impl RemoteReads {
         }
     }
 
-    /// The answer to a question, or why there is none. Gives who waits for it.
+    /// Stores the result of a remote read, and returns the sub-fetches that wait for it.
     fn answer(
         &mut self,
         (request, place): (u64, Place),
@@ -116,7 +117,7 @@ impl RemoteReads {
         batches: Bytes,
         until: Mono,
     ) -> Vec<RequestNumber> {
-        // What stood there may have been let go, and asked for again.
+        // The entry may have been evicted and requested again.
         let reading = self.readings.get_mut(&place).filter(|reading| reading.asked == Some(request));
         let Some(reading) = reading else { return Vec::new() };
         self.kept_bytes += batches.len();
@@ -132,7 +133,7 @@ impl RemoteReads {
         waiting
     }
 
-    /// Takes whole batches that fit `room`, the first in any case if `one_at_least`.
+    /// Takes whole batches that fit in `room`, always including the first if `one_at_least`.
     fn take(&mut self, place: Place, room: usize, one_at_least: bool) -> (FetchedPart, Bytes) {
         let Some(reading) = self.readings.get_mut(&place) else {
             return (FetchedPart::UNHEARD, Bytes::new());
@@ -181,14 +182,14 @@ impl Reading {
 }
 
 impl ShardHost {
-    /// A share of a fetch of a client of this node begins.
+    /// Starts a sub-fetch for a client of this node.
     pub(crate) fn fetch_share(&mut self, now: Mono, here: LocalFetch, effects: &mut Effects<Mail>) {
         self.adjust_first(here.places().map(|(partition, _)| partition));
         self.read_elsewhere(&here);
         self.fetch_here(now, here, effects);
     }
 
-    /// Asks other nodes for what a share of a fetch lacks of theirs.
+    /// Requests from other nodes the remote records that a sub-fetch lacks.
     pub(crate) fn read_elsewhere(&mut self, here: &LocalFetch) {
         let Some(now) = self.state.cluster.as_ref().map(|cluster| cluster.now) else { return };
         for (_, part) in &here.parts {
@@ -225,7 +226,7 @@ impl ShardHost {
         }
     }
 
-    /// Another node reads a partition of this one.
+    /// Handles another node's request to read a local partition.
     pub(super) fn handle_read_on(
         &mut self,
         now: Now,
@@ -238,7 +239,7 @@ impl ShardHost {
         else {
             return;
         };
-        // A copy that wants no bytes asks how far the log is committed.
+        // A replica that requests no bytes only wants the high watermark.
         let is_of_copy = bytes_max == 0 && self.state.catalog.has_copy(from.node, partition);
         let isolation = if is_of_copy { Isolation::Uncommitted } else { Isolation::Committed };
         let part = FetchPart { partition, offset, bytes_max, leader_epoch, from_leader: false, isolation };
@@ -254,7 +255,7 @@ impl ShardHost {
         self.fetch_here(now.mono, here, effects);
     }
 
-    /// Another node has read.
+    /// Handles the response to a remote read.
     pub(super) fn handle_records_on(&mut self, frame: &PeerFrame<'_>, effects: &mut Effects<Mail>) {
         let Ok(RecordsOn { request, error, high_watermark, log_start }) = frame::decode(frame.body) else {
             return;
@@ -275,7 +276,7 @@ impl ShardHost {
         }
     }
 
-    /// Another node has not read in time, or is gone.
+    /// Fails a remote read that timed out or whose node is gone.
     pub(super) fn handle_unread(&mut self, request: u64, place: Place, effects: &mut Effects<Mail>) {
         let failed = FetchedPart::failed(Reason::NotLeader);
         self.settle_distant((request, place), failed, Bytes::new(), effects);
@@ -297,7 +298,7 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// Whether a partition exists and is read on other nodes: only they have copies, or the one here may be coming or going.
+    /// Whether a partition exists and is read on other nodes: there is no local replica, or it may be being added or removed.
     pub(crate) fn is_distant(&self, id: PartitionId) -> bool {
         self.cluster.is_some()
             && match self.store.partition(id) {
@@ -306,30 +307,30 @@ impl ShardState {
             }
     }
 
-    /// What is said of a partition that the store lacks.
+    /// Returns the error for a partition that the store does not have.
     pub(crate) fn why_absent(&self, id: PartitionId) -> Reason {
         if self.catalog.placed(id).is_some() { Reason::NotLeader } else { Reason::UnknownTopicOrPartition }
     }
 
-    /// The same for a part of a fetch by a client of this node; other nodes ask only for what should be here.
+    /// Whether a sub-fetch reads a partition remotely. Only local clients' fetches do; other nodes request only what should be here.
     pub(crate) fn is_read_elsewhere(&self, here: &LocalFetch, id: PartitionId) -> bool {
         matches!(here.asker, Asker::Shard(..)) && self.is_distant(id)
     }
 
-    /// Bytes of a distant partition that are here already.
+    /// Returns the cached bytes of a remote partition.
     pub(crate) fn distant_bytes(&self, part: &FetchPart) -> Result<usize, Reason> {
         let distant = self.cluster.as_ref().map(|cluster| &cluster.distant);
         distant.map_or(Ok(0), |distant| distant.readable((part.partition, part.offset)))
     }
 
-    /// A share of a fetch waits for what other nodes were asked.
+    /// Registers a sub-fetch as waiting for remote reads.
     pub(crate) fn wait_for_distant(&mut self, parts: &[Place], number: RequestNumber) {
         if let Some(cluster) = &mut self.cluster {
             parts.iter().for_each(|&place| cluster.distant.wait(place, number));
         }
     }
 
-    /// Takes what is here of a distant partition.
+    /// Takes the cached records of a remote partition.
     pub(crate) fn take_distant(
         &mut self,
         part: &FetchPart,
@@ -342,27 +343,27 @@ impl ShardState {
                 cluster.distant.take(place, room, one_at_least)
             });
         if told.error.is_none() {
-            // Whoever reads there has been shown all records before.
+            // A reader at this offset has already been served all earlier records.
             told.high_watermark = told.high_watermark.max(part.offset);
             told.stable_end = told.high_watermark;
         }
         (told, batches)
     }
 
-    /// Tells another node what was read for it.
+    /// Sends another node the records that were read for it.
     pub(crate) fn answer_read(&mut self, to: Peer, request: u64, part: &FetchedPart, batches: Vec<Bytes>) {
         let &FetchedPart { error, high_watermark, log_start, .. } = part;
         let body =
             RecordsOn { request, error: error.map_or(0, reasons::number_of), high_watermark, log_start };
         let Some(links) = &mut self.links else { return };
         if links.send(to, encode(Kind::Records, &body, batches)).is_err() {
-            // Where the way back is lost, the other node has given the request up; where it is full, it asks again.
+            // If the link is down, the other node has abandoned the request; if its queue is full, the node retries.
             let body = RecordsOn { error: reasons::number_of(Reason::OverBudget), ..body };
             let _ = links.send(to, encode(Kind::Records, &body, []));
         }
     }
 
-    /// Lets records go that nobody has taken in time.
+    /// Evicts the cached records that were not taken in time.
     pub(super) fn forget_unread(&mut self, now: Mono) {
         let Some(cluster) = &mut self.cluster else { return };
         let distant = &mut cluster.distant;
@@ -378,7 +379,7 @@ impl ShardState {
     }
 }
 
-/// What another node says of a partition that exists: if it does not know it, its metadata is behind.
+/// Maps another node's error for an existing partition: if that node does not know the partition, its metadata is stale.
 pub(super) fn behind_is_not_leading(reason: Reason) -> Reason {
     if reason == Reason::UnknownTopicOrPartition { Reason::NotLeader } else { reason }
 }

@@ -1,4 +1,4 @@
-//! What carries out the IO of each node, for people who look at the cluster: nodes tell each other.
+//! Exchanges each node's IO driver between nodes, so that it can be reported to operators.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::peer::{Kind, Peer, PeerFrame, encode};
 
-/// What this node runs on, and what others have said of themselves.
+/// This node's driver, and the drivers that other nodes have reported.
 #[derive(Debug, Default)]
 pub(crate) struct Drivers {
     here: RunsOn,
@@ -19,21 +19,21 @@ pub(crate) struct Drivers {
 }
 
 impl Drivers {
-    /// Whether this node does without io_uring.
+    /// Whether this node runs without io_uring.
     pub(crate) fn is_without_uring(&self) -> bool {
         !self.here.reason.is_empty()
     }
 }
 
 impl ShardHost {
-    /// Its effects are carried out by this, as people are told.
+    /// Sets the driver that this shard reports.
     pub fn set_driver(&mut self, runs_on: RunsOn) {
         self.state.drivers = Drivers { here: runs_on, others: BTreeMap::new() };
     }
 }
 
 impl ShardState {
-    /// On shard 0: what is known of all nodes.
+    /// On shard 0: returns the known drivers of all nodes.
     pub(crate) fn describe_drivers(&self) -> DriversResponse {
         let Drivers { here, others } = &self.drivers;
         let all = others.iter().map(|(&node, runs_on)| (node, runs_on)).chain([(self.identity.node, here)]);
@@ -48,18 +48,18 @@ impl ShardState {
         DriversResponse { nodes }
     }
 
-    /// Tells the first shard of another node, which is asked for all of them.
+    /// Sends this node's driver to another node's first shard, which serves the query for all nodes.
     pub(super) fn tell_driver(&mut self, peer: Peer) {
         let are_first = [peer.shard, self.identity.shard] == [ShardId(0); 2];
         if let Some(links) = self.links.as_mut().filter(|_| are_first)
             && links.version(peer.node) >= DRIVER_VERSION
         {
-            // Said again with the next connection, if this one is lost.
+            // If this connection is lost, the next one resends it.
             let _ = links.send(peer, encode(Kind::RunsOn, &self.drivers.here, []));
         }
     }
 
-    /// Another node says what it runs on.
+    /// Handles another node's report of its driver.
     pub(super) fn handle_runs_on(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         if let Ok(runs_on) = frame::decode(frame.body) {
             self.drivers.others.insert(from.node, runs_on);

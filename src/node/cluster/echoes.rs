@@ -1,5 +1,5 @@
-//! Whether other nodes hear this one. Who is heard may get nothing all the same, and what it was asked would wait in vain: so each node
-//! that owes an answer is asked the smallest question as well, and one that answers nothing at all is given up.
+//! Detects nodes that do not receive this node's frames. A node can be heard and still receive nothing, so requests to it would wait in
+//! vain. Each node that owes a response is therefore also sent a minimal request, and its requests are abandoned if it responds to nothing.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,23 +13,23 @@ use crate::host::ShardHost;
 use crate::host::mail::Mail;
 use crate::peer::{Kind, Peer, QUEUE_BYTES_MAX, encode};
 
-/// Between two looks at who owes an answer.
+/// Interval between two checks of the peers that owe a response.
 const LOOKED_AT_EVERY: Duration = Duration::from_millis(500);
-/// Who answers nothing for so long does not hear.
+/// A peer that responds to nothing for this long is considered not to receive.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
-/// Nobody has it, so the answer is short.
+/// No topic has this ID, so the response is short.
 const NO_TOPIC: TopicId = TopicId([0xff; 16]);
 
-/// Questions that only ask whether they are heard.
+/// The outstanding echo requests, which only test that a peer receives.
 #[derive(Debug, Default)]
 pub(super) struct Echoes {
     looked_at: Mono,
-    /// Since when each peer has answered nothing, although it was asked.
+    /// When each peer was sent the echo request since which it has not responded.
     asked: BTreeMap<Peer, Mono>,
 }
 
 impl Echoes {
-    /// A peer has answered something.
+    /// Records a response of any kind from a peer.
     pub(super) fn handle_answer(&mut self, from: Peer) {
         self.asked.remove(&from);
     }
@@ -38,10 +38,10 @@ impl Echoes {
         now >= self.looked_at + LOOKED_AT_EVERY
     }
 
-    /// Those that do not hear, of `owing`, which owe answers.
+    /// Returns the peers among `owing` that have not responded to an echo request in time.
     fn look(&mut self, now: Mono, owing: &BTreeSet<Peer>) -> BTreeSet<Peer> {
         if now.since(self.looked_at) > 2 * LOOKED_AT_EVERY {
-            // This shard stood still: answers may lie unread.
+            // This shard was paused, so responses may be waiting unread.
             self.asked.values_mut().for_each(|since| *since = now);
         }
         self.looked_at = now;
@@ -52,7 +52,7 @@ impl Echoes {
 }
 
 impl ShardHost {
-    /// Gives up what was asked of nodes that do not hear it: clients try again, and find another leader by then, or another node.
+    /// Abandons the requests to nodes that do not receive them. Clients retry, and by then find another leader or node.
     pub(super) fn look_for_echoes(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         let Some(cluster) = self.state.cluster.as_mut().filter(|cluster| cluster.echoes.is_due(now)) else {
             return;
@@ -61,7 +61,7 @@ impl ShardHost {
         let owing: BTreeSet<Peer> = cluster.remote.peers().collect();
         let deaf = cluster.echoes.look(now, &owing);
         for &peer in owing.difference(&deaf) {
-            // Behind much else the question would be late itself.
+            // Behind a long queue, the echo request would itself be late.
             if !cluster.echoes.asked.contains_key(&peer)
                 && let Some(links) =
                     self.state.links.as_mut().filter(|links| links.room(peer) >= QUEUE_BYTES_MAX / 2)

@@ -1,12 +1,12 @@
-//! A node without a [metadata lease](super::lease) is fenced: it refuses what it could get wrong, with errors after which clients retry.
+//! A node without a [metadata lease](super::lease) is fenced: it refuses requests that it could get wrong, with errors that clients retry.
 //!
-//! | state of the node | without logins | with logins |
+//! | state of the node | without authentication | with authentication |
 //! |---|---|---|
-//! | has had no lease since its start | refuses everything: the cluster may require logins | refuses everything |
+//! | has had no lease since startup | refuses everything: the cluster may require authentication | refuses everything |
 //! | has lost its lease | refuses topics and their records | refuses everything |
 //! | a majority is known to be down | serves what it has | refuses everything |
 //!
-//! "Everything" leaves out what operators need to diagnose and recover the cluster. Each protocol lists those requests.
+//! "Everything" excludes what operators need to diagnose and recover the cluster. Each protocol lists those requests.
 
 use ringmain_access::login::Demand;
 use ringmain_metadata::controller::Refusal;
@@ -20,7 +20,7 @@ use crate::host::components::ShardState;
 use crate::host::requester::Requester;
 
 impl ShardHost {
-    /// Whether this node cannot decide who may do what.
+    /// Whether this node cannot make authorization decisions.
     pub(crate) fn is_fenced(&self) -> bool {
         let Some(cluster) = self.state.cluster.as_ref().filter(|_| !self.state.has_lease()) else {
             return false;
@@ -29,7 +29,7 @@ impl ShardHost {
             || !cluster.lease.was_held() && !cluster.lease.is_alone()
     }
 
-    /// Why a client is not served now, if it is not. The gateway's own requests, for metrics and probes, need no permission.
+    /// Returns why a client is not served now, if so. The gateway's own requests, for metrics and probes, need no permission.
     pub(crate) fn refuse_while_fenced(&self, from: &Requester) -> Option<Refusal> {
         if from.is_node_itself || !self.is_fenced() {
             return None;
@@ -52,20 +52,20 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// A request is about to be handled: the lease may have ended since the last turn.
+    /// Updates the lease before a request is handled, since it may have expired since the last iteration.
     pub(crate) fn note_request_time(&mut self, now: Mono) {
         if let Some(cluster) = &mut self.cluster {
             cluster.lease.handle_time(now);
         }
     }
 
-    /// Whether another node is the controller, as far as this one hears.
+    /// Whether another node is the controller, as far as this one knows.
     pub(crate) fn follows_controller(&self) -> bool {
         let controller = self.cluster.as_ref().and_then(|cluster| cluster.leaders.of(PartitionId::METADATA));
         controller.is_some_and(|node| node != self.identity.node)
     }
 
-    /// What `cluster health` reports about the lease. A missing controller is reported elsewhere.
+    /// Returns the lease problem for `cluster health`, if any. A missing controller is reported elsewhere.
     pub(super) fn lease_problem(&self) -> Option<String> {
         let has_controller = self.cluster.as_ref()?.leaders.of(PartitionId::METADATA).is_some();
         (has_controller && !self.has_lease()).then(|| NO_LEASE.to_owned())

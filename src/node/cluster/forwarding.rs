@@ -1,7 +1,7 @@
-//! Requests that another node leads: sent on to it, so that a client may ask any node.
+//! Forwards requests to the node that leads their partition, or to the controller, so that a client may use any node.
 //!
-//! What was sent on waits as if the log had to take it, among the [requests to other nodes](super::remote). When the way to that node is
-//! lost, nobody knows what became of it, and the client is told to ask again.
+//! A forwarded request waits, as it would for the local log, among the [requests to other nodes](super::remote). If the link to that node
+//! is lost, the outcome is unknown and the client is told to retry.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -43,21 +43,21 @@ use crate::host::mail::{Mail, RequestNumber};
 use crate::host::requests::{Asker, Waiting};
 use crate::peer::{Kind, Peer, PeerFrame, Unsent, encode};
 
-/// How long another node may take to answer: longer than a partition needs for another leader. One that hears nothing is given up
-/// sooner, see `echoes`.
+/// How long another node may take to respond: longer than a partition needs to elect a new leader. Requests to a node that receives nothing
+/// are abandoned sooner, see `echoes`.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
-/// How long there may be no controller before commands are refused: longer than an election takes. Other nodes may hear one.
+/// How long there may be no controller before commands are refused: longer than an election takes. Other nodes may be in contact with one.
 const CONTROLLER_WITHIN: Duration = Duration::from_secs(2);
-/// So much less while this node stops, which is to take 10 s at most.
+/// The timeouts are shortened by this much during shutdown, which should take at most 10 s.
 const SOONER_AT_THE_END: Duration = Duration::from_secs(6);
-/// Batches that one shard has with other nodes at a time.
+/// Maximum number of batches that one shard has in flight to other nodes.
 const PRODUCES_MAX: usize = 16_384;
 
-/// Commands for a controller that is not known yet.
+/// Commands that wait for a controller to be known.
 #[derive(Debug, Default)]
 pub(crate) struct Forwarded {
     waiting: VecDeque<(Mono, Origin, Command)>,
-    /// Since when no controller is heard.
+    /// Since when no controller has been known.
     leaderless_since: Option<Mono>,
 }
 
@@ -66,14 +66,14 @@ impl Forwarded {
         self.waiting.front().map(|&(due, ..)| due)
     }
 
-    /// Whether a controller is heard.
+    /// Records whether a controller is known.
     pub(super) fn note_controller(&mut self, now: Mono, is_heard: bool) {
         self.leaderless_since = if is_heard { None } else { self.leaderless_since.or(Some(now)) };
     }
 }
 
 impl ShardHost {
-    /// A batch from another node, whose client sent it there.
+    /// Handles a batch that another node has forwarded from its client.
     pub(super) fn handle_produce_on(
         &mut self,
         now: Now,
@@ -86,7 +86,7 @@ impl ShardHost {
         self.handle_sent_by_peer(now, (from, request), partition, acks, frame.payload, effects);
     }
 
-    /// Another node has answered.
+    /// Handles the response to a forwarded batch.
     pub(super) fn handle_produced_on(
         &mut self,
         now: Mono,
@@ -112,12 +112,12 @@ impl ShardHost {
         self.complete(now, ticket, result, effects);
     }
 
-    /// Another node looks for an offset here.
+    /// Handles an offset lookup forwarded by another node.
     pub(super) fn handle_find_on(&mut self, from: Peer, frame: &PeerFrame<'_>, effects: &mut Effects<Mail>) {
         let Ok(FindOn { request, partition, leader_epoch, sought }) = frame::decode(frame.body) else {
             return;
         };
-        // For a native client: Kafka's come here themselves.
+        // The lookup is for a native client: Kafka clients connect to the leader themselves.
         let wanted = OffsetWanted {
             partition,
             leader_epoch,
@@ -127,7 +127,7 @@ impl ShardHost {
         self.list_offsets_here(Asker::Peer(from, request), vec![(0, wanted)], effects);
     }
 
-    /// Another node has looked.
+    /// Handles the response to a forwarded offset lookup.
     pub(super) fn handle_found_on(&mut self, frame: &PeerFrame<'_>, effects: &mut Effects<Mail>) {
         let Ok(FoundOn { request, error, offset, timestamp, leader_epoch }) = frame::decode(frame.body)
         else {
@@ -143,7 +143,7 @@ impl ShardHost {
         self.handle_listed(share, place, listed, effects);
     }
 
-    /// Sends commands on to the controller that is known, and gives up those that waited for too long.
+    /// Forwards the queued commands to the controller if one is known, and fails those that have waited too long.
     pub(super) fn poll_forwarded(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         // Another shard may still wait for a decision when this one has nothing left to do.
         let latest = match &self.life {
@@ -181,7 +181,7 @@ impl ShardHost {
         if matches!(command, Command::AlterUser(_) | Command::AlterAcls(_))
             && self.state.metadata_level() < Level::USERS
         {
-            // It may not understand the question.
+            // The controller may not understand the request.
             return self.tell_decision(origin, Err(users::too_early()), effects);
         }
         if matches!(command, Command::AlterQuota(_)) && self.state.metadata_level() < Level::QUOTAS {
@@ -201,32 +201,32 @@ impl ShardHost {
         }
     }
 
-    /// Another node asks this one's controller.
+    /// Handles a command that another node has forwarded to this node's controller.
     pub(super) fn handle_decide(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(Decide { request, question }) = frame::decode(frame.body) else { return };
         self.decide_for(from, request, command_of(question));
     }
 
-    /// The same about a user.
+    /// Handles a forwarded command that alters a user.
     pub(super) fn handle_decide_user(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(DecideUser { request, user, chance }) = frame::decode(frame.body) else { return };
         let command = AlterUser::parse(user).map(|alter| Command::AlterUser(AlterUser { chance, ..alter }));
         self.decide_if_parsed(from, request, command);
     }
 
-    /// The same about permissions.
+    /// Handles a forwarded command that alters ACLs.
     pub(super) fn handle_decide_acls(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(DecideAcls { request, acls }) = frame::decode(frame.body) else { return };
         self.decide_if_parsed(from, request, AlterAcls::parse(acls).map(Command::AlterAcls));
     }
 
-    /// The same about quotas.
+    /// Handles a forwarded command that alters a quota.
     pub(super) fn handle_decide_quota(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(DecideQuota { request, quota }) = frame::decode(frame.body) else { return };
         self.decide_if_parsed(from, request, AlterQuota::parse(&quota).map(Command::AlterQuota));
     }
 
-    /// The same about the layout.
+    /// Handles a forwarded command that changes the layout.
     pub(super) fn handle_decide_layout(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(DecideLayout { request }) = frame::decode(frame.body) else { return };
         let command = match Change::decode(frame.payload) {
@@ -255,7 +255,7 @@ impl ShardHost {
         }
     }
 
-    /// Another node's controller has decided.
+    /// Handles the decision of another node's controller.
     pub(super) fn handle_decided_on(&mut self, frame: &PeerFrame<'_>, effects: &mut Effects<Mail>) {
         let Ok(DecidedOn { request, metadata, outcome }) = frame::decode(frame.body) else { return };
         let Some(cluster) = &mut self.state.cluster else { return };
@@ -269,7 +269,7 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// The shard of another node that leads a partition of this shard; an error where nobody is known to.
+    /// Returns the remote shard that leads a partition, or `None` if this node does. Returns an error if no leader is known.
     pub(crate) fn led_elsewhere(&self, id: PartitionId) -> Result<Option<Peer>, Reason> {
         if self.awaits_founder() {
             return Err(Reason::NotLeader);
@@ -281,8 +281,8 @@ impl ShardState {
         }
     }
 
-    /// Sends a batch on; `ticket` completes as if this shard's log had taken it. Gives how many bytes of earlier ones `peer` has yet
-    /// to answer.
+    /// Forwards a batch; `ticket` completes as if this shard's log had accepted it. Returns the bytes of earlier batches that `peer` has
+    /// not acknowledged yet.
     pub(crate) fn send_on(
         &mut self,
         peer: Peer,
@@ -310,7 +310,7 @@ impl ShardState {
         Ok(unanswered)
     }
 
-    /// Answers it.
+    /// Responds to a batch that another node has forwarded.
     pub(crate) fn answer_peer(
         &mut self,
         to: Peer,
@@ -337,12 +337,12 @@ impl ShardState {
             },
         };
         if let Some(links) = &mut self.links {
-            // Where the way back is lost, the other node has given the request up.
+            // If the link is down, the other node has abandoned the request.
             let _ = links.send(to, encode(Kind::Produced, &body, []));
         }
     }
 
-    /// Looks for an offset on another node, for a part of a search.
+    /// Forwards one part of an offset lookup to another node.
     pub(crate) fn find_elsewhere(
         &mut self,
         peer: Peer,
@@ -363,7 +363,7 @@ impl ShardState {
         Ok(())
     }
 
-    /// Tells it what was found.
+    /// Responds to another node's offset lookup.
     pub(crate) fn answer_find(&mut self, to: Peer, request: u64, listed: Listed) {
         let body = match listed {
             Ok(OffsetFound { offset, timestamp, leader_epoch }) => {
@@ -372,12 +372,13 @@ impl ShardState {
             Err(reason) => FoundOn { request, error: reasons::number_of(reason), ..FoundOn::default() },
         };
         if let Some(links) = &mut self.links {
-            // Where the way back is lost, the other node has given the request up.
+            // If the link is down, the other node has abandoned the request.
             let _ = links.send(to, encode(Kind::Found, &body, []));
         }
     }
 
-    /// On shard 0: another node's controller decides, or one that is not elected yet. Gives the command back if it is this one.
+    /// On shard 0: queues a command for a controller on another node, or one yet to be elected. Returns the command if this node is the
+    /// controller.
     pub(crate) fn decide_elsewhere(&mut self, origin: Origin, command: Command) -> Option<Command> {
         if self.is_controller() {
             return Some(command);
@@ -388,13 +389,13 @@ impl ShardState {
         None
     }
 
-    /// Whether this node decides for the cluster. Not before it knows which nodes that has.
+    /// Whether this node is the controller. It is not until it knows the cluster's members.
     pub(super) fn is_controller(&self) -> bool {
         let leads = self.cluster.as_ref().is_none_or(|cluster| cluster.replicas.leads(PartitionId::METADATA));
         leads && (self.cluster.is_none() || self.catalog.cluster().is_some())
     }
 
-    /// The controller, if it is another node that can be asked: one that cannot is followed by another soon.
+    /// Returns the controller if it is another node and reachable. An unreachable one is soon replaced.
     fn controller_elsewhere(&self) -> Option<Peer> {
         let leader = self.cluster.as_ref()?.leaders.of(PartitionId::METADATA)?;
         let peer = Peer { node: leader, shard: ShardId(0) };
@@ -402,30 +403,30 @@ impl ShardState {
         (leader != self.identity.node && is_there).then_some(peer)
     }
 
-    /// Tells another node what was decided.
+    /// Sends the controller's decision to the node that forwarded the command.
     pub(crate) fn answer_decision_of_peer(&mut self, to: Peer, request: u64, decision: Decision) {
         let metadata = self.cluster.as_ref().map_or(Offset::ZERO, |cluster| cluster.applied);
         let body = DecidedOn { request, metadata, outcome: outcome_of(decision) };
         if let Some(links) = &mut self.links {
-            // Where the way back is lost, the other node has given the request up.
+            // If the link is down, the other node has abandoned the request.
             let _ = links.send(to, encode(Kind::Decided, &body, []));
         }
     }
 }
 
-/// What is said when no controller has answered. Who may ask twice is told to do so.
+/// Returns the error for a command that got no response from a controller. It is retriable if the command is safe to repeat.
 pub(super) fn undecided(is_repeatable: bool) -> Refusal {
     if is_repeatable { no_controller() } else { outcome_unknown() }
 }
 
-/// For whoever may ask again, because nothing was changed, or the same change twice is one.
+/// Returns the retriable error for a command that changed nothing or is idempotent.
 fn no_controller() -> Refusal {
     let message =
         "this node does not reach the controller of its cluster; see `cluster health`, and try again";
     Refusal { reason: Reason::NotLeader, message: message.to_owned() }
 }
 
-/// What to find where, for another node; nowhere there is nothing to be asked.
+/// Converts a position for a remote lookup. `Position::Nowhere` is never forwarded.
 fn sought_of(position: Position) -> Sought {
     match position {
         Position::End | Position::Nowhere => Sought::End,
@@ -448,7 +449,7 @@ fn position_of(sought: Sought) -> Position {
     }
 }
 
-/// A question for the controller of another node.
+/// Encodes a command for the controller of another node.
 fn frame_of(request: u64, command: Command) -> Vec<Bytes> {
     let question = match command {
         Command::AlterUser(alter) => {

@@ -1,8 +1,8 @@
-//! How nodes that were given the same peers become a cluster, once.
+//! Forms a cluster, once, from nodes that were given the same peers.
 //!
-//! Every node says where it stands. When all have said that they never had a peer, one of them founds the cluster: the one that has
-//! topics, else the one with the lowest id. It makes its metadata log the first copy of the cluster's; the others learn from it, and
-//! vote when they have caught up. A node whose disk was replaced hears that its peers are in a cluster, and joins that one.
+//! Every node reports its status. When all have reported that they never had a peer, one of them founds the cluster: the one that has
+//! topics, or else the one with the lowest ID. Its metadata log becomes the first replica of the cluster's; the others replicate it, and
+//! vote once they have caught up. A node whose disk was replaced learns that its peers are in a cluster, and joins that one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,28 +18,28 @@ use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::peer::{Kind, Peer, PeerFrame, encode};
 
-/// What a node knows of the others before it is in a cluster with them.
+/// What a node knows about its peers before it is in a cluster with them.
 #[derive(Debug)]
 pub(super) struct Founding {
     pub(super) me: ReplicaId,
     nodes: BTreeSet<NodeId>,
     pub(super) heard: BTreeMap<NodeId, Standing>,
-    /// The last thing that was logged.
+    /// The last problem that was logged.
     reported: Option<String>,
-    /// A cluster has let this node join: it founds none.
+    /// A cluster has admitted this node, so it never founds one.
     is_admitted: bool,
-    /// This start has founded one.
+    /// This run has founded a cluster.
     has_founded: bool,
 }
 
-/// What follows from what all have said.
+/// The decision that follows from the peers' reports.
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
-    /// Wait: for answers, or for the founder.
+    /// Wait for more reports, or for the founder.
     Wait,
-    /// This node founds the cluster, with these others.
+    /// This node founds the cluster with these members.
     Found(Vec<ReplicaId>),
-    /// Nothing can be founded before people put this right.
+    /// No cluster can be founded until an operator fixes this problem.
     Never(String),
 }
 
@@ -55,17 +55,17 @@ impl Founding {
         }
     }
 
-    /// The same of a node that has joined a cluster, if so.
+    /// Sets whether the node has been admitted to a cluster.
     pub(super) fn admitted(self, is_admitted: bool) -> Self {
         Self { is_admitted, ..self }
     }
 
-    /// A node has left the cluster.
+    /// Forgets a node that has left the cluster.
     pub(super) fn forget(&mut self, node: NodeId) {
         self.heard.remove(&node);
     }
 
-    /// The copy of another node, as it last said.
+    /// Returns a node's replica ID, as it last reported it.
     pub(super) fn copy(&self, node: NodeId) -> Option<ReplicaId> {
         if node == self.me.node {
             return Some(self.me);
@@ -78,7 +78,7 @@ impl Founding {
         if self.is_admitted {
             return Verdict::Wait;
         }
-        // A cluster that is there may have other nodes by now.
+        // An existing cluster may have different nodes by now.
         let differs =
             |standing: &Standing| standing.cluster.is_none() && !standing.nodes.iter().eq(&self.nodes);
         if let Some((node, standing)) = self.heard.iter().find(|(_, standing)| differs(standing)) {
@@ -120,18 +120,18 @@ impl Founding {
         Verdict::Found(self.nodes.iter().filter_map(|&node| self.copy(node)).collect())
     }
 
-    /// The members as they are to be, if `known` are others: at first all nodes, then the same ones with the disks that they have.
+    /// Returns the new member list if it differs from `known`: initially all nodes, later the same nodes with their current disks.
     fn members(&self, known: &[ReplicaId]) -> Option<Vec<ReplicaId>> {
         let is_replaced = |member: &ReplicaId| self.copy(member.node).is_some_and(|copy| copy != *member);
         if !known.is_empty() && !known.iter().any(is_replaced) {
-            // Every turn of the controller's shard comes by here.
+            // This runs in every iteration of the controller's shard, so return early.
             return None;
         }
         let mut members: Vec<ReplicaId> = if known.is_empty() {
-            // Who has founded the cluster and starts again before that is written has to hear all of them anew.
+            // A founder that restarts before the members are written must hear from all of them again.
             self.nodes.iter().map(|&node| self.copy(node)).collect::<Option<_>>()?
         } else {
-            // Who is not heard now stays what it was.
+            // A member that has not been heard from keeps its entry.
             known.iter().map(|&member| self.copy(member.node).unwrap_or(member)).collect()
         };
         members.sort_unstable();
@@ -143,20 +143,20 @@ pub(super) fn list<'a>(nodes: impl IntoIterator<Item = &'a NodeId>) -> String {
     nodes.into_iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// The same with what they are.
+/// Formats a list of node IDs, prefixed with "node" or "the nodes".
 pub(super) fn named(nodes: &[NodeId]) -> String {
     format!("{} {}", agreeing(nodes.len(), "node", "the nodes"), list(nodes))
 }
 
 impl ShardHost {
-    /// Why this node is in no cluster, if it is in none.
+    /// Returns why this node is not in a cluster, if it is not.
     pub(super) fn founding_problem(&self) -> Option<String> {
         if let Some(problem) = self.given_up_problem() {
             return Some(problem);
         }
         let founding =
             self.state.cluster.as_ref()?.founding.as_ref().filter(|_| self.state.is_outside_cluster())?;
-        // What a copy holds is of the cluster, although that may have to be confirmed yet.
+        // A replicated log holds the cluster's data, even if that is not confirmed yet.
         let is_copy =
             self.state.store.partition(PartitionId::METADATA).is_some_and(|log| log.is_replicated());
         if let Verdict::Never(problem) = founding.verdict(self.state.has_metadata() && !is_copy) {
@@ -186,12 +186,12 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// Whether anything was ever decided here.
+    /// Whether the local metadata log has any entries.
     fn has_metadata(&self) -> bool {
         self.store.partition(PartitionId::METADATA).is_some_and(|log| log.end() > Offset::ZERO)
     }
 
-    /// Nodes that people have added to `--peers`, although the cluster has been founded without them.
+    /// Describes the nodes in `--peers` that the cluster was founded without, if any.
     pub(super) fn further_nodes(&self) -> Option<String> {
         let founding = self.cluster.as_ref()?.founding.as_ref()?;
         let members: BTreeSet<NodeId> = self.catalog.members().iter().map(|member| member.node).collect();
@@ -208,7 +208,7 @@ impl ShardState {
         })
     }
 
-    /// Whether this start of this node has founded its cluster.
+    /// Whether this run of this node has founded its cluster.
     pub(super) fn has_founded(&self) -> bool {
         self.cluster
             .as_ref()
@@ -216,10 +216,10 @@ impl ShardState {
             .is_some_and(|founding| founding.has_founded)
     }
 
-    /// Says to a peer where this node stands.
+    /// Sends this node's cluster status to a peer.
     pub(super) fn tell_standing(&mut self, peer: Peer) {
         let has_data = self.has_metadata();
-        // What is committed of a cluster's metadata may not be known after a restart; that there is a cluster is.
+        // After a restart, the committed metadata may be unknown, but the existence of a cluster is known.
         let is_copy = self.store.partition(PartitionId::METADATA).is_some_and(|log| log.is_replicated());
         let (Some(cluster), Some(links)) = (&self.cluster, &mut self.links) else { return };
         let Some(founding) = cluster.founding.as_ref().filter(|_| peer.shard == ShardId(0)) else { return };
@@ -229,11 +229,11 @@ impl ShardState {
             copy: cluster.me.copy,
             has_data,
         };
-        // Said again with the next connection, if this one is lost.
+        // If this connection is lost, the next one resends it.
         let _ = links.send(peer, encode(Kind::Standing, &standing, []));
     }
 
-    /// A peer says where it stands.
+    /// Handles a peer's cluster status.
     pub(super) fn handle_standing(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(standing) = frame::decode::<Standing>(frame.body) else { return };
         if let Some(founding) = self.cluster.as_mut().and_then(|cluster| cluster.founding.as_mut()) {
@@ -241,7 +241,7 @@ impl ShardState {
         }
     }
 
-    /// Founds a cluster if it is up to this node, and as its controller takes note of disks that were replaced.
+    /// Founds a cluster if this node is the founder. As the controller, also records replaced disks.
     pub(super) fn poll_founding(&mut self) {
         let is_ready = self.store.is_ready();
         let Some(cluster) = self.cluster.as_mut().filter(|cluster| is_ready && !cluster.is_given_up) else {
@@ -271,7 +271,7 @@ impl ShardState {
             return;
         }
         if !cluster.replicas.leads(PartitionId::METADATA) {
-            // What was under way may be cut off.
+            // A change in progress may be truncated.
             cluster.is_changing = false;
             return;
         }
@@ -286,7 +286,7 @@ impl ShardState {
         }
     }
 
-    /// Another node's metadata is offered to one that is in no cluster yet: it learns it.
+    /// Joins the cluster whose leader offers its metadata log, if this node has none of its own.
     pub(super) fn join(&mut self) {
         let has_data = self.has_metadata();
         let log = self.store.partition(PartitionId::METADATA);

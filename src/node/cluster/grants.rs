@@ -1,7 +1,9 @@
-//! Grants [metadata leases](super::lease), and holds back the acknowledgement of a revocation while a node may have a lease without it.
+//! Grants [metadata leases](super::lease), and delays the acknowledgement of a revocation while a node may hold a lease without having
+//! applied it.
 //!
-//! Lives on shard 0. The controller grants a request once a majority has confirmed that it still leads. Any other node passes on the rest
-//! of its own lease, but only to a node whose progress a controller has confirmed: so the controller always knows who may hold one.
+//! Runs on shard 0. The controller grants a request once a majority has confirmed that it still leads. Any other node passes on the
+//! remainder of its own lease, but only to a node whose progress a controller has confirmed, so the controller always knows which nodes may
+//! hold one.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -21,25 +23,25 @@ use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 use crate::peer::{Kind, Peer, PeerFrame, encode};
 
-/// After this time every lease has ended, even on a clock that runs a tenth slower.
+/// After this time every lease has expired, even on a clock that runs 10% slower.
 const EXPIRED_AFTER: Duration = LEASE.saturating_add(Duration::from_millis(300));
 
-/// Requests for leases, and what the controller knows of their holders.
+/// Lease requests, and what the controller knows about lease holders.
 #[derive(Debug, Default)]
 pub(super) struct Grants {
     /// Every revocation that this node has applied lies below this offset of the metadata log.
     pub(super) revoked: Offset,
-    /// The newest request of each node in this turn.
+    /// The newest request of each node in this iteration.
     requests: BTreeMap<NodeId, LeaseRequest>,
-    /// The end of the last revocation by another controller, and when all leases from before it have ended.
+    /// The end offset of the last revocation by another controller, and when all earlier leases have expired.
     inherited: (Offset, Mono),
     /// Requests that wait until a majority confirms the controller.
     unconfirmed: Uncertain<(NodeId, LeaseRequest)>,
-    /// How far each node has applied the metadata log, by its requests to this controller.
+    /// How far each node has applied the metadata log, according to its requests to this controller.
     applied: BTreeMap<NodeId, Offset>,
-    /// A node that has applied less than this holds no lease: the controller has waited for it once, and need not again.
+    /// A node that has applied less than this holds no lease: the controller has already waited out its expiry once.
     expired: Offset,
-    /// The end of the revocation that is not acknowledged yet, and when all leases from before it have ended.
+    /// The end offset of the unacknowledged revocation, and when all earlier leases have expired.
     unacknowledged: Option<(Offset, Mono)>,
 }
 
@@ -48,13 +50,13 @@ impl Grants {
         self.requests.insert(from, request);
     }
 
-    /// This node applies a revocation that another controller has logged, and that ends at `end`.
+    /// Records that this node applied a revocation, ending at `end`, that another controller logged.
     pub(super) fn inherit(&mut self, end: Offset, now: Mono) {
         (self.revoked, self.inherited) = (end, (end, now + EXPIRED_AFTER));
     }
 
-    /// Until when a new controller must not decide. It would acknowledge the retry of an inherited revocation at once, because that
-    /// changes nothing, while one of `holders` may still have a lease without it.
+    /// Returns until when a new controller must not decide. It would immediately acknowledge the retry of an inherited revocation, which
+    /// changes nothing, while one of `holders` may still hold a lease from before it.
     fn pause(&self, now: Mono, mut holders: impl Iterator<Item = NodeId>) -> Option<Mono> {
         let (end, expired_at) = self.inherited;
         (now < expired_at && holders.any(|node| self.may_lack(node, end))).then_some(expired_at)
@@ -66,7 +68,7 @@ impl Grants {
     }
 }
 
-/// Whether a node that lacks this change would serve a deleted topic, or a client who has lost a right.
+/// Whether a node that lacks this change would serve a deleted topic, or a client that has lost a right.
 pub(super) fn is_revocation(change: &Change) -> bool {
     matches!(
         change,
@@ -77,7 +79,7 @@ pub(super) fn is_revocation(change: &Change) -> bool {
     )
 }
 
-/// The other members that may hold a lease. Older releases hold none; version 0 is that of a node that has not been heard yet.
+/// Returns the other members that may hold a lease. Older releases hold none; version 0 means that the node has not been heard from yet.
 fn lease_holders(host: &ShardHost) -> impl Iterator<Item = NodeId> {
     let version = |node| host.state.links.as_ref().map_or(0, |links| links.version(node));
     let members = host.state.catalog.members().iter().map(|member| member.node);
@@ -87,7 +89,7 @@ fn lease_holders(host: &ShardHost) -> impl Iterator<Item = NodeId> {
 }
 
 impl ShardHost {
-    /// Responds to requests, and acknowledges a revocation when its time has come. All committed metadata has been applied.
+    /// Responds to lease requests, and acknowledges a revocation when that is safe. All committed metadata must have been applied.
     pub(super) fn poll_grants(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         let Some(cluster) = &mut self.state.cluster else { return };
         let leads = cluster.replicas.leads(PartitionId::METADATA);
@@ -123,14 +125,14 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// Another node requests a lease.
+    /// Handles another node's lease request.
     pub(super) fn handle_lease_request(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         if let (Some(cluster), Ok(request)) = (&mut self.cluster, frame::decode(frame.body)) {
             cluster.grants.handle_request(from.node, request);
         }
     }
 
-    /// This node's controller has committed a change that ends at `end`, and applies it itself.
+    /// Records that this node's controller has committed and applied a change that ends at `end`.
     pub(crate) fn note_applied(&mut self, change: &Change, end: Offset) {
         let Some(cluster) = &mut self.cluster else { return };
         cluster.applied = cluster.applied.max(end);
@@ -152,7 +154,7 @@ impl ShardState {
         for (node, request) in requests {
             let applied = cluster.grants.applied.entry(node).or_default();
             *applied = request.applied.max(*applied);
-            // A revocation that follows while the majority is asked waits for this node, so it need not void the request.
+            // A revocation during the leadership confirmation waits for this node, so it need not void the request.
             if request.applied < cluster.grants.revoked {
                 continue;
             }

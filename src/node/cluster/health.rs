@@ -1,4 +1,4 @@
-//! What is wrong with the cluster, a sentence each: for whoever asks, and for the log when it lasts.
+//! Detects cluster problems and describes each in one sentence, for health queries and, if they persist, for the log.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -21,18 +21,18 @@ use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::peer::{Kind, Peer, PeerFrame, PeerStatus, encode};
 
-/// Between two looks.
+/// Interval between two checks.
 const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
-/// What passes by itself within this time is not reported: nodes that start, and elections.
+/// Problems that resolve within this time, such as node starts and elections, are not logged.
 const LASTS: Duration = Duration::from_secs(4);
-/// Between two lines that say the same.
+/// Minimum interval between two log lines about the same problem.
 const REPEATED_EVERY: Duration = Duration::from_secs(60);
-/// Between two messages that say what time it is here.
+/// Interval between two messages with this node's wall clock time.
 const CLOCK_SENT_EVERY: Duration = Duration::from_secs(5);
-/// Clocks that are kept by NTP differ by far less.
+/// The largest tolerated clock offset. Clocks synchronized by NTP differ by far less.
 const CLOCK_OFF_MS_MAX: u64 = 10_000;
 
-/// What has been seen of the cluster, and what was reported of it.
+/// The observed cluster problems, and when each was logged.
 #[derive(Debug, Default)]
 pub(crate) struct Watch {
     looked_at: Option<Mono>,
@@ -42,17 +42,17 @@ pub(crate) struct Watch {
     pub(super) reports: SyncReports,
 }
 
-/// The clock of another node.
+/// The measured clock offset of another node.
 #[derive(Clone, Copy, Debug)]
 struct HeardClock {
     heard: Mono,
-    /// By how many milliseconds it was ahead then, and before.
+    /// How many milliseconds it was ahead in the latest measurement and in the one before.
     ahead: [i64; 2],
 }
 
 impl HeardClock {
-    /// A message says that it is ahead by so much. One that was held up on its way says less than is true, and after a cut of the network
-    /// several of those come at once: together they say what the least late of them does.
+    /// Adds a measurement of how far the clock is ahead. A delayed message understates the offset, and after a network partition several
+    /// arrive at once: together they count as the least delayed one.
     fn hear(before: Option<Self>, now: Mono, ahead: i64) -> Self {
         match before {
             Some(Self { heard, ahead: [last, before] }) if now.since(heard) < CLOCK_SENT_EVERY / 2 => {
@@ -63,7 +63,7 @@ impl HeardClock {
     }
 }
 
-/// Something that is wrong.
+/// A kind of cluster problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Condition {
     NoQuorum,
@@ -76,7 +76,7 @@ enum Condition {
     SharedAddress(NodeId),
 }
 
-/// Since when it is so.
+/// When a problem began, and when it was last logged.
 #[derive(Debug)]
 struct Standing {
     since: Mono,
@@ -88,28 +88,28 @@ impl Watch {
         self.looked_at.map(|looked_at| looked_at + LOOKED_AT_EVERY)
     }
 
-    /// A node has left the cluster.
+    /// Forgets a node that has left the cluster.
     pub(super) fn forget(&mut self, node: NodeId) {
         self.clocks.remove(&node);
     }
 
-    /// By how much a clock is ahead. A node that stood still has said what time it was then: once is not enough.
+    /// Returns how far a node's clock is ahead: the smaller of two measurements, because a node that was paused reports a stale time once.
     fn clock_ahead(&self, node: NodeId) -> Option<i64> {
         self.clocks.get(&node)?.ahead.into_iter().min_by_key(|ahead| ahead.unsigned_abs())
     }
 
-    /// The same, if that is too much.
+    /// Returns how far a node's clock is ahead if the offset exceeds the limit.
     fn clock_off(&self, node: NodeId) -> Option<i64> {
         self.clock_ahead(node).filter(|ahead| ahead.unsigned_abs() > CLOCK_OFF_MS_MAX)
     }
 
-    /// By how much the clock differs that differs most.
+    /// Returns the largest absolute clock offset of any node.
     fn clock_difference_ms(&self) -> u64 {
         let ahead = self.clocks.keys().filter_map(|&node| self.clock_ahead(node));
         ahead.map(i64::unsigned_abs).max().unwrap_or(0)
     }
 
-    /// What is wrong now: gives what is to be reported, and how many conditions are over that were reported.
+    /// Updates the current problems. Returns the messages to log now, and how many previously logged problems have ended.
     fn handle(&mut self, now: Mono, wrong: Vec<(Condition, String)>) -> (Vec<String>, usize) {
         let is_wrong = |condition: &Condition| wrong.iter().any(|(other, _)| other == condition);
         let over = self.standing.extract_if(.., |condition, _| !is_wrong(condition));
@@ -129,7 +129,7 @@ impl Watch {
     }
 }
 
-/// Topics that want more copies in sync than they have.
+/// Returns the message for topics that require more in-sync replicas than they have replicas.
 fn in_sync_words(catalog: &Catalog) -> Option<String> {
     let mut problems = catalog.topics().filter_map(Topic::in_sync_problem);
     let first = problems.next()?;
@@ -140,7 +140,7 @@ fn in_sync_words(catalog: &Catalog) -> Option<String> {
 }
 
 impl ShardHost {
-    /// Looks once a second what is wrong, and logs what has lasted.
+    /// Checks for problems once a second, and logs those that have persisted.
     pub(crate) fn watch_cluster(&mut self, now: Now) {
         let Some(cluster) = &mut self.state.cluster else { return };
         if cluster.watch.looked_at.is_some_and(|looked_at| now.mono < looked_at + LOOKED_AT_EVERY) {
@@ -163,11 +163,11 @@ impl ShardHost {
         let (due, over) = cluster.watch.handle(now.mono, wrong);
         due.iter().for_each(|words| warn!("{words}"));
         if over > 0 && cluster.watch.standing.is_empty() {
-            info!("shard {shard}: all partitions have their leaders and copies again");
+            info!("shard {shard}: all partitions have their leaders and replicas again");
         }
     }
 
-    /// On shard 0: what concerns the whole cluster, apart from single connections.
+    /// On shard 0: returns the cluster-wide problems, excluding those of single connections.
     fn conditions(&self) -> Vec<(Condition, String)> {
         let is_concerned =
             self.state.identity.shard == ShardId(0) && self.state.dismissed_problem().is_none();
@@ -192,7 +192,7 @@ impl ShardHost {
         quorum.into_iter().chain(further).chain(in_sync).chain(endless).chain(clocks).chain(shared).collect()
     }
 
-    /// On shard 0: the nodes, and what is wrong between them.
+    /// On shard 0: describes the nodes, and any problems between them.
     pub(crate) fn describe_cluster(&self) -> ClusterDescription {
         let here = NodeDescription {
             node: self.state.identity.node,
@@ -239,47 +239,47 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// Partitions that are led here and lack copies.
+    /// Returns the number of under-replicated partitions that this shard leads.
     pub(crate) fn under_replicated(&self) -> u64 {
         self.cluster.as_ref().map_or(0, |cluster| cluster.replicas.under_replicated(&self.store))
     }
 
-    /// How often a copy of a partition that is led here has left the in-sync set.
+    /// Returns how often a replica of a partition that this shard leads has left the in-sync set.
     pub(crate) fn copies_left_sync(&self) -> u64 {
         self.cluster.as_ref().map_or(0, |cluster| cluster.replicas.copies_left_sync())
     }
 
-    /// Partitions led elsewhere of which this node lacks records, the metadata among them.
+    /// Returns the number of local followers that lack records, including the metadata log.
     pub(crate) fn catching_up(&self) -> u64 {
         let Some(cluster) = &self.cluster else { return 0 };
         let behind = cluster.replicas.catching_up(&self.store, |id| cluster.leaders.of(id).is_some());
-        // What this shard has not applied yet may give it more copies.
+        // Metadata that this shard has not applied yet may assign it more replicas.
         let controller = cluster.leaders.of(PartitionId::METADATA);
         let is_elsewhere = controller.is_some_and(|controller| controller != self.identity.node);
         behind.max(u64::from(is_elsewhere && !cluster.leaders.are_current()))
     }
 
-    /// Whether this shard hears too few nodes of the cluster for anything to be decided.
+    /// Whether this shard hears from too few nodes for a quorum.
     pub(crate) fn is_without_quorum(&self) -> bool {
         self.lacks_quorum().is_some()
     }
 
-    /// By how much the clock of another node differs at most from this one's; only shard 0 is told of them.
+    /// Returns the largest offset of another node's clock from this one's. Only shard 0 receives the clocks.
     pub(crate) fn clock_difference_ms(&self) -> u64 {
         self.cluster.as_ref().map_or(0, |cluster| cluster.watch.clock_difference_ms())
     }
 
-    /// Whether another node is connected and says something.
+    /// Whether another node is connected and has been heard from.
     pub(super) fn is_there(&self, status: &PeerStatus) -> bool {
         let is_heard = |cluster: &Cluster| cluster.replicas.is_heard(status.node);
         status.connected > 0 && self.cluster.as_ref().is_some_and(is_heard)
     }
 
-    /// Whether too few nodes of the cluster are there for anything to be decided.
+    /// Returns a description of the problem if too few nodes are available for a quorum.
     fn lacks_quorum(&self) -> Option<String> {
         let (links, cluster) = self.links.as_ref().zip(self.cluster.as_ref())?;
         if self.catalog.has_layout() && cluster.leaders.of(PartitionId::METADATA).is_some() {
-            // Those who are to vote may not all do so yet.
+            // The designated voters may not all be voting yet.
             return None;
         }
         let members: Vec<_> = self.catalog.voters().collect();
@@ -292,7 +292,7 @@ impl ShardState {
         let needed = members.len() / 2 + 1;
         let gone: Vec<NodeId> =
             members.iter().map(|member| member.node).filter(|&node| !is_there(node)).collect();
-        // Before it is founded there is nothing to be decided.
+        // A cluster that is not founded yet needs no quorum.
         (!members.is_empty() && there < needed).then(|| {
             if !replaced.is_empty() {
                 return format!(
@@ -314,7 +314,7 @@ impl ShardState {
         })
     }
 
-    /// Says what time it is here.
+    /// Sends this node's wall clock time to its peers, if that is due.
     fn tell_time(&mut self, now: Now) {
         let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };
         let is_early = cluster.watch.clock_sent.is_some_and(|sent| now.mono < sent + CLOCK_SENT_EVERY);
@@ -323,12 +323,12 @@ impl ShardState {
         }
         cluster.watch.clock_sent = Some(now.mono);
         for peer in links.connected().into_iter().filter(|peer| peer.shard == ShardId(0)) {
-            // Said again soon.
+            // If this is lost, it is resent soon.
             let _ = links.send(peer, encode(Kind::Clock, &Clock { wall: now.wall }, []));
         }
     }
 
-    /// Another node says what time it is there.
+    /// Handles another node's wall clock time.
     pub(super) fn handle_clock(&mut self, now: Now, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(Clock { wall }) = frame::decode(frame.body) else { return };
         let off = wall.get().saturating_sub(now.wall.get());
@@ -338,13 +338,13 @@ impl ShardState {
         }
     }
 
-    /// The cluster that this node belongs to; one that never had a peer is one by itself.
+    /// Returns the ID of this node's cluster. A node that never had a peer is its own cluster.
     pub(crate) fn cluster_id(&self) -> [u8; 16] {
         self.catalog.cluster().unwrap_or(self.identity.cluster_id)
     }
 }
 
-/// What keeps a node apart, in one sentence.
+/// Describes in one sentence why a node is not available, if it is not.
 fn problem_of(status: &PeerStatus, is_there: bool) -> Option<String> {
     let PeerStatus { node, address, connected, problem, .. } = status;
     let words = match problem {
@@ -356,7 +356,7 @@ fn problem_of(status: &PeerStatus, is_there: bool) -> Option<String> {
     Some(format!("node {node} ({address}) {words}"))
 }
 
-/// A length of time as people say it.
+/// Formats a duration for humans.
 pub(super) fn span(milliseconds: u64) -> String {
     match milliseconds / 1_000 {
         seconds @ 0..120 => format!("{seconds} s"),
@@ -367,7 +367,7 @@ pub(super) fn span(milliseconds: u64) -> String {
 }
 
 impl ShardState {
-    /// Nodes that lack copies of what is led here.
+    /// Returns the nodes with lagging replicas of partitions that this shard leads.
     pub(crate) fn nodes_behind(&self) -> Vec<NodeBehind> {
         self.cluster.as_ref().map_or_else(Vec::new, |cluster| cluster.replicas.behind(&self.store))
     }

@@ -1,4 +1,5 @@
-//! Hot partitions of other nodes: only the shard that leads one or sends it on knows, so all are asked.
+//! Queries other nodes for hot partitions. Only the shard that leads or forwards a partition knows that it is hot, so all shards are
+//! queried.
 
 use core::time::Duration;
 
@@ -15,11 +16,11 @@ use crate::host::mail::{RequestNumber, ShardReport};
 use crate::hot::host::heat_here;
 use crate::peer::{Kind, Peer, PeerFrame, encode};
 
-/// A node that takes longer is not waited for. Health asks this too, and has to answer soon.
+/// How long to wait for a node. Health checks use this query too, and must respond quickly.
 const ANSWERED_WITHIN: Duration = Duration::from_millis(500);
 
 impl ShardHost {
-    /// Asks all shards of other nodes that can tell. Gives how many answers there will be.
+    /// Queries all shards of the other nodes that support it. Returns the number of responses to expect.
     pub(crate) fn ask_heat(&mut self, number: RequestNumber) -> usize {
         let Some(links) = &self.state.links else { return 0 };
         let shards_of = |node| {
@@ -31,23 +32,23 @@ impl ShardHost {
         self.ask_each(peers, ANSWERED_WITHIN, question, || RemoteRequest::Heat(number))
     }
 
-    /// Another node asks.
+    /// Handles another node's query.
     pub(super) fn handle_heat_asked(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(AskHeat { request }) = frame::decode(frame.body) else { return };
         let body = HeatTold { request, heat: heat_here(self) };
         if let Some(links) = &mut self.state.links {
-            // Where the way back is lost, the other node has given the request up.
+            // If the link is down, the other node has abandoned the request.
             let _ = links.send(from, encode(Kind::HeatTold, &body, []));
         }
     }
 
-    /// Another node has answered.
+    /// Handles a response frame from another node.
     pub(super) fn handle_heat_report(&mut self, frame: &PeerFrame<'_>) {
         let Ok(HeatTold { request, heat }) = frame::decode(frame.body) else { return };
         self.handle_relayed(request, Relayed::Heat(heat));
     }
 
-    /// The same of a request of this shard, or nothing has come of it.
+    /// Completes a query of this shard with its result, or with `None` if there was no response.
     pub(super) fn handle_heat_told(&mut self, request: u64, heat: Option<ShardHeat>) {
         let is_asked = |request: &RemoteRequest| matches!(request, RemoteRequest::Heat(_));
         let asked = self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_asked));
@@ -58,7 +59,7 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// Other nodes of which not all shards are among those that were `heard`.
+    /// Returns the other nodes that have shards missing from the reports in `heard`.
     pub(crate) fn unheard_nodes(&self, heard: &[ShardHeat]) -> Vec<NodeId> {
         let Some(links) = &self.links else { return Vec::new() };
         let count = |node| heard.iter().filter(|heat| heat.node == node).count();

@@ -1,7 +1,7 @@
-//! Up to where all copies of a partition hold its log: what was deleted there may be forgotten, because no copy is left that would
-//! bring it back.
+//! Tracks the offset up to which all replicas of a partition have its log. Tombstones below it may be discarded, because no replica is left
+//! that would resurrect the deleted records.
 //!
-//! Only the leader knows, and tells the others.
+//! Only the leader knows this offset, and it notifies the others.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -16,13 +16,13 @@ use ringmain_wire::peer::Held;
 use crate::host::components::ShardState;
 use crate::peer::{Kind, Peer, PeerFrame, encode};
 
-/// Between two looks: deletions stay for far longer than that.
+/// Interval between two checks; tombstones are retained far longer.
 const LOOKED_AT_EVERY: Duration = Duration::from_secs(10);
-/// Partitions in one frame.
+/// Maximum number of partitions per frame.
 const HELD_MAX: usize = 16_384;
 
 impl ShardState {
-    /// Looks how far the copies are of partitions that are led here and compacted.
+    /// Checks the progress of the replicas of the compacted partitions that this shard leads, and notifies them.
     pub(super) fn poll_held(&mut self, now: Mono) {
         let Some(cluster) = self.cluster.as_mut().filter(|cluster| cluster.held_due <= now) else { return };
         cluster.held_due = now + LOOKED_AT_EVERY;
@@ -49,13 +49,13 @@ impl ShardState {
         let Some(links) = &mut self.links else { return };
         for (peer, partitions) in news {
             for partitions in partitions.chunks(HELD_MAX) {
-                // Said again with the next look, if there is no way there now.
+                // If the link is down, the next check resends it.
                 let _ = links.send(peer, encode(Kind::Held, &Held { partitions: partitions.to_vec() }, []));
             }
         }
     }
 
-    /// The leader of partitions has looked.
+    /// Handles a leader's report of the offsets that all replicas hold.
     pub(super) fn handle_held(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(Held { partitions }) = frame::decode(frame.body) else { return };
         for (id, offset) in partitions {
@@ -66,7 +66,7 @@ impl ShardState {
     }
 }
 
-/// Where the copy that lacks most is; nowhere while one is not heard of.
+/// Returns the end offset of the replica that lags most, or zero while any replica's position is unknown.
 fn held_by_all(end: Offset, copies: &[CopyStatus]) -> Offset {
     let lags = copies.iter().map(|copy| copy.lag);
     let most = lags.collect::<Option<Vec<u64>>>().and_then(|lags| lags.into_iter().max());

@@ -1,4 +1,4 @@
-//! How the replicas of a topic stand: only their leaders know, so every node is asked for those that it leads.
+//! Gathers the state of a topic's replicas. Only leaders know it, so every node is queried for the partitions that it leads.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -17,15 +17,15 @@ use crate::host::components::ShardState;
 use crate::host::mail::{RequestNumber, ShardReport};
 use crate::peer::{Kind, Peer, PeerFrame, encode};
 
-/// A node that takes longer is not waited for: what it leads is not known then.
+/// How long to wait for a node. The partitions of a slower node are reported as unknown.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
 
 impl ShardHost {
-    /// Asks all shards of other nodes for the same. Gives how many answers there will be.
+    /// Queries all shards of other nodes for the replicas of a topic. Returns the number of responses to expect.
     pub(crate) fn ask_replicas(&mut self, number: RequestNumber, topic: TopicId) -> usize {
         let Some(links) = &self.state.links else { return 0 };
         let shards_of = |node| {
-            // The first one has the metadata.
+            // Only the first shard has the metadata.
             let shards = links.shards(node).map_or(0, |all| if topic == TopicId::METADATA { 1 } else { all });
             (0..shards).map(move |shard| Peer { node, shard: ShardId(shard) })
         };
@@ -34,13 +34,13 @@ impl ShardHost {
         self.ask_each(peers, ANSWERED_WITHIN, question, || RemoteRequest::Replicas(number))
     }
 
-    /// Another node has answered.
+    /// Handles a response frame from another node.
     pub(super) fn handle_replicas_report(&mut self, frame: &PeerFrame<'_>) {
         let Ok(Replicas { request, partitions }) = frame::decode(frame.body) else { return };
         self.handle_relayed(request, Relayed::Replicas(partitions));
     }
 
-    /// The same of a request of this shard.
+    /// Completes a query of this shard with its result.
     pub(super) fn handle_replicas_told(&mut self, request: u64, partitions: Vec<PartitionReplicas>) {
         let is_asked = |request: &RemoteRequest| matches!(request, RemoteRequest::Replicas(_));
         let asked = self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_asked));
@@ -51,7 +51,7 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// Partitions of a topic that this shard leads, with their replicas.
+    /// Returns the partitions of a topic that this shard leads, with their replicas.
     pub(crate) fn replicas_here(&self, topic: TopicId) -> Vec<PartitionReplicas> {
         if topic == TopicId::METADATA {
             return self.replicas_of(PartitionId::METADATA).into_iter().collect();
@@ -82,17 +82,17 @@ impl ShardState {
         })
     }
 
-    /// Another node asks.
+    /// Handles another node's query.
     pub(super) fn handle_replicas_asked(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(AskReplicas { request, topic }) = frame::decode(frame.body) else { return };
         let body = Replicas { request, partitions: self.replicas_here(topic) };
         if let Some(links) = &mut self.links {
-            // Where the way back is lost, the other node has given the request up.
+            // If the link is down, the other node has abandoned the request.
             let _ = links.send(from, encode(Kind::Replicas, &body, []));
         }
     }
 
-    /// All partitions of a topic, as far as their leaders have told. Of two that say they lead, the newer one counts.
+    /// Merges the leaders' reports for all partitions of a topic. If two nodes claim to lead, the newer epoch wins.
     pub(crate) fn topic_replicas(&self, topic: &Topic, reported: Vec<PartitionReplicas>) -> TopicReplicas {
         let mut known: BTreeMap<_, PartitionReplicas> = BTreeMap::new();
         for partition in reported {
@@ -113,12 +113,12 @@ impl ShardState {
         TopicReplicas { id: topic.id, partitions: partitions.collect() }
     }
 
-    /// The replicas that a partition is to have, of which nothing else is known.
+    /// Returns a partition's assigned replicas, with unknown state.
     fn wanted_replicas(&self, id: PartitionId) -> Vec<ReplicaStatus> {
         self.nodes_with(id).into_iter().map(|node| ReplicaStatus { node, in_sync: false, lag: -1 }).collect()
     }
 
-    /// The nodes with a copy of a partition: all members have the metadata.
+    /// Returns the nodes with a replica of a partition. All members have the metadata log.
     pub(crate) fn nodes_with(&self, id: PartitionId) -> Vec<NodeId> {
         if id == PartitionId::METADATA {
             return self.catalog.members().iter().map(|member| member.node).collect();

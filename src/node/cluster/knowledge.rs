@@ -1,6 +1,6 @@
-//! How far the topics that this node knows may be relied on: others may have deleted one that it still has.
+//! Determines how far this node's topic metadata can be trusted: the cluster may have deleted a topic that it still has.
 //!
-//! A topic that is created again has another id. Some Kafka clients keep the first id that they get for as long as they run.
+//! A recreated topic has a new ID, and some Kafka clients keep the first ID that they get for as long as they run.
 
 use core::time::Duration;
 
@@ -12,40 +12,41 @@ use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::requester::Requester;
 
-/// What is known here of a topic by its name.
+/// How fresh this node's mapping from names to topics is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Knowledge {
-    /// The node has a [lease](super::lease): none of its topics is one whose deletion was acknowledged.
+    /// The node has a [lease](super::lease), so it has no topic whose deletion was acknowledged.
     Recent,
-    /// It has lost its lease and its controller, while a majority may go on deciding. Clients should turn to another node.
+    /// The node has lost its lease and its controller, while a majority may still be making changes. Clients should use another node.
     CutOff,
-    /// It has just started or stood still, or it hears a controller again. It is likely to have a lease in a moment.
+    /// The node has just started, was paused, or hears from a controller again. It is likely to have a lease shortly.
     Behind,
-    /// It has no lease, and too few other nodes run to decide anything. What it has is all that there is to be had.
+    /// The node has no lease, and too few other nodes are running to change anything. Its metadata is the best available.
     Alone,
 }
 
 impl Knowledge {
-    /// Whether other nodes may know that a topic is gone which this one has.
+    /// Whether other nodes may know that one of this node's topics was deleted.
     pub(crate) const fn is_stale(self) -> bool {
         matches!(self, Self::CutOff | Self::Behind)
     }
 }
 
 impl ShardHost {
-    /// A topic by its name. None while the name may stand for another topic elsewhere: the client is then told to try again.
+    /// Looks up a topic by name. Returns `None` while the name may refer to a different topic elsewhere; the client is then told to retry.
     pub(crate) fn topic_named(&self, name: &str) -> Option<&Topic> {
         self.state.catalog.by_name(name).filter(|_| !self.state.knowledge().is_stale())
     }
 
-    /// [`topic_named`](Self::topic_named) for a native client. The gateway's own requests get what this node has: metrics go on.
+    /// [`topic_named`](Self::topic_named) for a native client. The gateway's own requests use the local metadata regardless, so that
+    /// metrics keep working.
     pub(crate) fn topic_named_for(&self, from: &Requester, name: &str) -> Option<&Topic> {
         if from.is_node_itself { self.state.catalog.by_name(name) } else { self.topic_named(name) }
     }
 }
 
 impl ShardState {
-    /// How far the topics that are known here may be relied on.
+    /// Returns how far the local topic metadata can be trusted.
     pub(crate) fn knowledge(&self) -> Knowledge {
         let Some(cluster) = &self.cluster else { return Knowledge::Recent };
         if cluster.replicas.has_just_woken() && self.catalog.members().len() > 1 {
@@ -61,7 +62,7 @@ impl ShardState {
         }
     }
 
-    /// Time passes for what is known here.
+    /// Updates the freshness of the metadata for the current time.
     pub(super) fn note_age(&mut self, now: Mono) {
         self.note_request_time(now);
         let is_behind = self.knowledge() == Knowledge::Behind;
@@ -70,7 +71,7 @@ impl ShardState {
         }
     }
 
-    /// Until when requests wait for the metadata, while this node is behind.
+    /// Returns until when requests wait for the metadata, while this node is behind.
     pub(super) fn caught_up_by(&self, now: Mono, span: Duration) -> Option<Mono> {
         let cluster = self.cluster.as_ref().filter(|_| self.knowledge() == Knowledge::Behind)?;
         Some(cluster.behind_since.unwrap_or(now) + span).filter(|&due| now < due)

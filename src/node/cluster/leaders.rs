@@ -1,4 +1,4 @@
-//! Who leads which partition, as far as this node knows: every shard has all of it, because every shard answers clients.
+//! Tracks the leader of each partition, as far as this node knows. Every shard has the full map, because every shard serves clients.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,30 +13,30 @@ use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::metadata::post::MetadataPost;
 
-/// So many deleted topics are remembered.
+/// The number of deleted topics that are remembered.
 const DELETED_MAX: usize = 1_000;
 
 /// Leaders by partition.
 #[derive(Debug, Default)]
 pub(crate) struct Leaders {
     known: BTreeMap<PartitionId, (LeaderEpoch, Option<NodeId>)>,
-    /// Topics that were deleted last. Other shards and nodes may have said who leads them before they knew that.
+    /// The most recently deleted topics. Other shards and nodes may announce their leaders before learning of the deletion.
     deleted: VecDeque<TopicId>,
-    /// A controller is heard, and all that was decided before is applied on this shard.
+    /// A controller is known, and all earlier decisions are applied on this shard.
     is_current: bool,
-    /// The same of the controller that was heard last, though none may be heard now.
+    /// This shard caught up with the last known controller, even if none is known now.
     has_caught_up: bool,
 }
 
 impl Leaders {
-    /// What a shard has learnt. Of two leaders the one of the newer epoch counts.
+    /// Records a leader change. The newer epoch wins.
     pub(crate) fn note(&mut self, change: &LeaderChange) {
         if !self.known.contains_key(&change.partition) && self.deleted.contains(&change.partition.topic) {
             return;
         }
         let known = self.known.entry(change.partition).or_default();
         if change.epoch >= known.0 {
-            // Whoever is heard after a while has decided what this node does not know.
+            // A newly heard controller may have made decisions that this node does not know.
             let is_other = change.partition == PartitionId::METADATA && change.leader != known.1;
             self.is_current &= !is_other;
             self.has_caught_up &= !is_other || change.leader.is_none();
@@ -44,27 +44,27 @@ impl Leaders {
         }
     }
 
-    /// The leader of a partition that has several copies.
+    /// Returns the leader of a replicated partition.
     pub(crate) fn of(&self, id: PartitionId) -> Option<NodeId> {
         self.known.get(&id)?.1
     }
 
-    /// All that was decided before the controller was heard is applied on this shard.
+    /// Records that this shard has applied all decisions from before it heard from the controller.
     pub(crate) fn note_current(&mut self) {
         (self.is_current, self.has_caught_up) = (true, true);
     }
 
-    /// Whether that is so.
+    /// Whether this shard has caught up with the current controller.
     pub(super) fn are_current(&self) -> bool {
         self.is_current
     }
 
-    /// Whether it was so when a controller was last heard.
+    /// Whether this shard had caught up with the last known controller.
     pub(super) fn have_caught_up(&self) -> bool {
         self.has_caught_up
     }
 
-    /// Partitions of a topic that is deleted have no leader, whatever is still said of them.
+    /// Forgets the leader of a deleted topic's partition, and ignores later announcements for it.
     pub(crate) fn forget(&mut self, id: PartitionId) {
         self.known.remove(&id);
         if self.deleted.back() != Some(&id.topic) {
@@ -77,7 +77,7 @@ impl Leaders {
 }
 
 impl ShardHost {
-    /// Another shard of this node has learnt who leads its partitions.
+    /// Applies leader changes reported by another shard of this node.
     pub(crate) fn note_leaders(&mut self, changes: &[LeaderChange]) {
         self.groups.note_moved();
         self.transactions.note_moved();
@@ -86,7 +86,7 @@ impl ShardHost {
         }
     }
 
-    /// Tells all shards of this node what the copies of this one have learnt.
+    /// Collects the leader changes that this shard has learned of, and distributes them to all shards of this node.
     pub(super) fn poll_leaders(&mut self) {
         let Some(cluster) = &mut self.state.cluster else { return };
         let mut changes: Vec<LeaderChange> = core::iter::from_fn(|| cluster.replicas.poll_change()).collect();
@@ -109,22 +109,22 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// Who leads a partition and since which epoch, if that is known.
+    /// Returns a partition's leader and leader epoch, if known.
     pub(crate) fn leader(&self, id: PartitionId) -> (Option<NodeId>, LeaderEpoch) {
         self.leader_among(id, &self.catalog.copies(id))
     }
 
-    /// The same where its copies are known.
+    /// Like `leader`, for a partition whose replicas are already known.
     pub(crate) fn leader_among(&self, id: PartitionId, copies: &[NodeId]) -> (Option<NodeId>, LeaderEpoch) {
         let here = (Some(self.identity.node), self.leader_epoch);
         let Some(cluster) = &self.cluster else { return here };
         match copies {
-            // The only copy is led where it is.
+            // A partition with a single replica is led by that replica's node.
             [] => here,
             &[only] if id != PartitionId::METADATA && self.catalog.placed(id).is_none() => {
                 match only == self.identity.node {
                     true if self.catalog.members().contains(&cluster.me) => here,
-                    // A new disk has yet to learn what has moved away since.
+                    // A node with a new disk has yet to learn which partitions have moved away.
                     true => (None, LeaderEpoch(-1)),
                     false => (Some(only), LeaderEpoch(-1)),
                 }
@@ -140,17 +140,17 @@ impl ShardState {
                 match cluster.leaders.known.get(&id) {
                     Some(&(epoch, leader)) if has_copy || leader.is_some_and(is_up) => (leader, epoch),
                     _ if has_copy => (None, LeaderEpoch(-1)),
-                    // A node without a copy hears of a new leader later than those that have one: they send on.
+                    // A node without a replica learns of a new leader later than the replicas do, so use one of those: it forwards.
                     _ => (copies.iter().copied().find(|&node| is_up(node)), LeaderEpoch(-1)),
                 }
             }
         }
     }
 
-    /// Partitions of this shard that nobody leads now, the metadata among them.
+    /// Returns the number of this shard's partitions without a leader, including the metadata log.
     pub(crate) fn leaderless(&self) -> u64 {
         if self.is_given_up() {
-            // Nobody is to lead what it has.
+            // This node's abandoned replicas are not supposed to have a leader.
             return 0;
         }
         let replicated = self.store.partitions().filter(|partition| partition.is_replicated());
@@ -158,29 +158,29 @@ impl ShardState {
         replicated.filter(|partition| !is_led(partition.id())).count() as u64
     }
 
-    /// How many copies of a partition that is led here keep up.
+    /// Returns the number of in-sync replicas of a partition that this shard leads.
     pub(crate) fn copies_in_sync(&self, now: Mono, id: PartitionId) -> usize {
         self.cluster.as_ref().map_or(1, |cluster| cluster.replicas.in_sync(now, id, &self.store))
     }
 
-    /// Whether others may know topics that this shard does not: it hears no controller, has not applied all that was decided before it
-    /// did, has no lease, or has just stood still.
+    /// Whether other nodes may know topics that this shard does not: it has no controller, has not caught up with it, has no lease, or was
+    /// just paused.
     pub(crate) fn may_lack_topics(&self) -> bool {
         let is_behind = |cluster: &Cluster| !cluster.leaders.is_current || cluster.replicas.has_just_woken();
         self.is_outside_cluster() || self.cluster.as_ref().is_some_and(is_behind) || !self.has_lease()
     }
 
-    /// What is said of a topic that is not known.
+    /// Returns the error for an unknown topic.
     pub(crate) fn why_unknown(&self) -> Reason {
         if self.may_lack_topics() { Reason::NotLeader } else { Reason::UnknownTopicOrPartition }
     }
 
-    /// The same in words.
+    /// Returns the error for an unknown topic, with a message.
     pub(crate) fn refuse_unknown_topic(&self, name: &str) -> Refusal {
         self.refuse_to_judge().unwrap_or_else(|| unknown_topic(name))
     }
 
-    /// Why this node does not say that there is no topic of some name; none where it can.
+    /// Returns why this node cannot confirm that a topic does not exist; `None` if it can.
     pub(crate) fn refuse_to_judge(&self) -> Option<Refusal> {
         let hears_one = |cluster: &Cluster| cluster.leaders.of(PartitionId::METADATA).is_some();
         let message = if !self.is_outside_cluster() && self.cluster.as_ref().is_some_and(hears_one) {
@@ -191,13 +191,13 @@ impl ShardState {
         self.may_lack_topics().then(|| Refusal { reason: Reason::NotLeader, message: message.to_owned() })
     }
 
-    /// This node has peers and is in no cluster with them yet.
+    /// Whether this node has peers but is not in a cluster with them yet.
     pub(crate) fn is_outside_cluster(&self) -> bool {
         self.cluster.is_some() && self.catalog.cluster().is_none()
     }
 
-    /// This node learns the metadata of a cluster, and has not come to who founded it and so has the topics from before. Until then
-    /// their partitions here are nobody's: they go when the founder is known.
+    /// Whether this node is replicating a cluster's metadata but has not yet learned the founder, which owns the topics from before the
+    /// cluster. Until then their local partitions have no owner; they are removed once the founder is known.
     pub(crate) fn awaits_founder(&self) -> bool {
         let is_led_elsewhere = |cluster: &Cluster| {
             let metadata = cluster.leaders.known.get(&PartitionId::METADATA);
@@ -206,13 +206,13 @@ impl ShardState {
         self.catalog.cluster().is_none() && self.cluster.as_ref().is_some_and(is_led_elsewhere)
     }
 
-    /// Other nodes of the cluster that this shard cannot talk to.
+    /// Returns the number of other nodes that this shard is not connected to.
     pub(crate) fn unreachable_nodes(&self) -> u64 {
         let nodes = self.links.iter().flat_map(|links| links.status());
         nodes.filter(|node| node.connected == 0).count() as u64
     }
 
-    /// This shard has applied all that was decided before the controller was heard.
+    /// Records that this shard has applied all decisions from before it heard from the controller.
     pub(crate) fn note_current(&mut self) {
         if let Some(cluster) = &mut self.cluster {
             cluster.leaders.note_current();

@@ -1,11 +1,12 @@
-//! The metadata lease: for how long this node may respond to clients from the metadata that it has.
+//! The metadata lease: how long this node may serve clients from its local metadata.
 //!
-//! A *revocation* is a metadata change after which old metadata gives wrong results: a deleted topic, or a change of users, permissions or
-//! the login mode. The controller [grants](super::grants) a lease only to a node that has applied all revocations, and acknowledges a
-//! revocation only when every node has applied it or can no longer hold a lease. So a node with a lease knows every acknowledged revocation.
+//! A *revocation* is a metadata change after which old metadata gives wrong results: a deleted topic, or a change of users, ACLs or the
+//! authentication mode. The controller [grants](super::grants) a lease only to a node that has applied all revocations, and acknowledges a
+//! revocation only when every node has applied it or can no longer hold a lease. So a node with a lease knows every acknowledged
+//! revocation.
 //!
-//! A lease outlasts the election of a controller, so clients notice nothing of that. A node that reaches other nodes but not the controller
-//! gets the rest of their leases. Shard 0 renews the lease and publishes it to the other shards, behind the changes that it covers.
+//! A lease outlasts a controller election, so clients do not notice one. A node that reaches other nodes but not the controller gets the
+//! remainder of their leases. Shard 0 renews the lease and publishes it to the other shards, after the changes that it covers.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -38,7 +39,7 @@ pub struct LeaseStatus {
     until: Option<Mono>,
     /// There is no lease, and the nodes that could decide anything without this one are known to be down.
     is_alone: bool,
-    /// The login mode that this node enforces.
+    /// The authentication mode that this node enforces.
     demand: Demand,
 }
 
@@ -49,14 +50,15 @@ pub(crate) struct Lease {
     status: LeaseStatus,
     /// The node runs alone until its cluster is founded, and has all metadata up to that moment.
     pub(crate) starts_valid: bool,
-    /// On shard 0.
+    /// Used on shard 0 only.
     renewal: Renewal,
 }
 
 #[derive(Debug, Default)]
 struct Renewal {
     due: Mono,
-    /// The controller, the last revocation and whether the node had caught up, as of the last request. A change is worth a request at once.
+    /// The controller, the last revocation and whether the node had caught up, as of the last request. Any change triggers a new request
+    /// immediately.
     basis: (Option<NodeId>, Offset, bool),
     /// The controller has not granted the last request.
     is_pending: bool,
@@ -69,12 +71,12 @@ struct Renewal {
 }
 
 impl Lease {
-    /// Time passes.
+    /// Sets the current time.
     pub(crate) fn handle_time(&mut self, now: Mono) {
         self.now = now;
     }
 
-    /// The connection to another node has changed.
+    /// Handles a change in the state of the link to another node.
     pub(super) fn handle_link_event(&mut self, event: &LinkEvent) {
         let (LinkEvent::Up { peer, .. } | LinkEvent::Lost { peer, .. }) = event;
         if peer.shard != ShardId(0) {
@@ -87,12 +89,12 @@ impl Lease {
         }
     }
 
-    /// The lease lasts at least until then.
+    /// Extends the lease to at least `until`.
     pub(super) fn extend(&mut self, until: Mono) {
         self.status.until = self.status.until.max(Some(until));
     }
 
-    /// How long the lease still lasts, if it does.
+    /// Returns the remaining time of the lease, if it is valid.
     pub(super) fn remaining(&self) -> Option<Duration> {
         self.status.until.filter(|&until| self.now < until).map(|until| until.since(self.now))
     }
@@ -102,14 +104,14 @@ impl Lease {
         self.status.until.is_some()
     }
 
-    /// Whether the node has no lease, and nobody is left who could grant one or revoke anything.
+    /// Whether the node has no lease, and no majority is left that could grant one or revoke anything.
     pub(super) const fn is_alone(&self) -> bool {
         self.status.is_alone
     }
 }
 
 impl ShardHost {
-    /// Keeps the lease alive. Runs in every turn, after the committed metadata has been applied.
+    /// Keeps the lease alive. Runs in every iteration, after the committed metadata has been applied.
     pub(super) fn poll_lease(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         let is_implied = self.state.follows_older_controller();
         let Some(cluster) = &mut self.state.cluster else { return };
@@ -135,7 +137,7 @@ impl ShardHost {
     }
 
     fn note_whether_alone(&mut self, now: Mono, controller: Option<NodeId>) {
-        // An operator who bypasses logins has taken charge of this node, and may have to get records out of it.
+        // An operator who bypasses authentication has taken charge of this node, and may need to get records out of it.
         let is_down = controller.is_none()
             && (self.access.login_desk.logins.is_bypassed || self.state.is_majority_down());
         let Some(Lease { status, renewal, .. }) =
@@ -157,7 +159,7 @@ impl ShardHost {
         }
     }
 
-    /// Shard 0 has published the lease.
+    /// Applies the lease status that shard 0 has published.
     pub(crate) fn handle_lease_status(&mut self, status: LeaseStatus, effects: &mut Effects<Mail>) {
         self.enforce_logins(status.demand, effects);
         if let Some(Lease { status: own, .. }) = self.state.cluster.as_mut().map(|cluster| &mut cluster.lease)
@@ -174,7 +176,8 @@ impl ShardState {
         !cluster.is_given_up && (cluster.lease.remaining().is_some() || self.follows_older_controller())
     }
 
-    /// Older releases grant no leases. During an upgrade, having caught up with such a controller counts as one.
+    /// Whether this node has caught up with a controller of an older release. Those grant no leases, so during an upgrade this counts as
+    /// one.
     fn follows_older_controller(&self) -> bool {
         let Some(cluster) = self.cluster.as_ref().filter(|cluster| cluster.leaders.are_current()) else {
             return false;
@@ -190,7 +193,7 @@ impl ShardState {
         if needs_nobody {
             return cluster.lease.extend(now + LEASE);
         }
-        // Offsets compare only once this log is known to be a prefix of the controller's.
+        // Offsets are comparable only once this log is known to be a prefix of the controller's.
         if !cluster.lease.was_held() && !cluster.leaders.have_caught_up() {
             return;
         }
@@ -207,7 +210,7 @@ impl ShardState {
                 && (asks_all || controller == Some(peer.node))
                 && links.version(peer.node) >= SAFEGUARDS_VERSION
             {
-                // A request that is lost is followed by the next.
+                // If this request is lost, another follows soon.
                 let _ = links.send(peer, encode(Kind::LeaseRequest, &request, []));
             }
         }
@@ -227,7 +230,8 @@ impl ShardState {
         is_needed && cluster.lease.was_held() && log.end() == cluster.applied
     }
 
-    /// Whether the other voters that may be running with their data are no majority. A silent node may be: the fault may be the network's.
+    /// Whether the other voters that may be running with their data are too few for a majority. A silent node may be running: the network
+    /// may be at fault.
     fn is_majority_down(&self) -> bool {
         let Some(cluster) = &self.cluster else { return false };
         let logged = self.store.partition(PartitionId::METADATA).and_then(|log| log.voters());
@@ -240,7 +244,7 @@ impl ShardState {
             && voters.iter().map(|voter| voter.node).filter(may_run).count() * 2 <= voters.len()
     }
 
-    /// Another node grants a request of this one.
+    /// Handles another node's grant of a lease request.
     pub(super) fn handle_lease_grant(&mut self, frame: &PeerFrame<'_>) {
         if let Ok(grant) = frame::decode(frame.body) {
             self.accept_grant(grant);
@@ -260,7 +264,7 @@ impl ShardState {
     }
 }
 
-/// The first shard of a node, which deals with leases.
+/// Returns the first shard of a node, which handles leases.
 pub(super) const fn first_shard(node: NodeId) -> Peer {
     Peer { node, shard: ShardId(0) }
 }

@@ -1,4 +1,4 @@
-//! Who asks for all topics: a node that has yet to learn of some does not answer as if there were no others.
+//! Guards requests for all topics: a node that may not know every topic yet must not return an incomplete list.
 
 use core::time::Duration;
 
@@ -10,11 +10,12 @@ use super::knowledge::Knowledge;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 
-/// How long Kafka clients wait: far longer than a node needs to learn of all topics where a majority is there.
+/// How long Kafka clients wait: far longer than a node needs to learn all topics if a majority is available.
 const KNOWN_WITHIN: Duration = Duration::from_secs(5);
 
 impl ShardHost {
-    /// Lets those go on who waited, once all topics are known. Who has waited for too long is disconnected, and asks another node.
+    /// Resumes the waiting connections once all topics are known. Closes those that have waited too long, so that their clients try another
+    /// node.
     pub(crate) fn poll_listings(&mut self, now: Mono) {
         let Some(cluster) = &mut self.state.cluster else { return };
         cluster.replicas.forget_pause(now);
@@ -47,8 +48,8 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// Why this node does not say which topics there are; none where it can. One that is left alone says which there were when it
-    /// last heard a controller, and one that ran alone and waits for its first peers has all that there are.
+    /// Returns why this node cannot list the topics; `None` if it can. A node that is left alone lists those as of its last controller, and
+    /// a standalone node that waits for its first peers has them all.
     pub(crate) fn refuse_to_list(&self) -> Option<Refusal> {
         let cluster = self.cluster.as_ref()?;
         let knows_all = if self.is_outside_cluster() {
@@ -59,11 +60,11 @@ impl ShardState {
         self.refuse_to_judge().filter(|_| !knows_all || self.knowledge().is_stale())
     }
 
-    /// Whether a Kafka request for all topics waits, with all that its connection has sent behind it. There is no error that all clients
-    /// would take for "ask again", and those who read topics by pattern would give up what is not listed.
+    /// Whether a Kafka request for all topics must wait, along with the connection's later requests. No error makes all clients retry, and
+    /// clients that subscribe by pattern would drop the topics that are not listed.
     pub(crate) fn must_wait_for_topics(&mut self, now: Mono, connection: ConnectionId) -> bool {
         let must_wait = self.refuse_to_list().is_some();
-        // The client of a node that is cut off is better served by another one at once.
+        // If this node is cut off, its client should switch to another node immediately.
         let due = if self.knowledge() == Knowledge::CutOff { now } else { now + KNOWN_WITHIN };
         if let Some(cluster) = self.cluster.as_mut().filter(|_| must_wait) {
             cluster.listings.entry(connection).or_insert(due);
@@ -71,8 +72,8 @@ impl ShardState {
         must_wait
     }
 
-    /// The same for a request that names topics of which others may know more. One that does not learn of that in time says so: it may be the
-    /// only node that is left.
+    /// Whether a Kafka request that names topics must wait for fresher metadata. If the node does not catch up in time, it responds anyway,
+    /// since it may be the only one left.
     pub(crate) fn must_wait_for_names(&mut self, now: Mono, connection: ConnectionId) -> bool {
         let due = self.caught_up_by(now, KNOWN_WITHIN);
         if let Some((cluster, due)) = self.cluster.as_mut().zip(due) {

@@ -1,9 +1,9 @@
-//! Most disks are lost for good, so no majority ever comes: where people accept that whatever only those had is gone, what is left goes
-//! on.
+//! Recovers from the permanent loss of most disks, after which no majority can form. If an operator accepts losing the data that only those
+//! disks had, the remaining replicas continue.
 //!
-//! Of a whole cluster, one node may be left: it goes on alone, and the others are filled from it. Where several have something, their
-//! copies of the metadata decide together which of them goes on. Once the metadata has a leader, so do those of each partition that has
-//! none.
+//! If only one node of the cluster is left, it continues alone and the others are restored from it. If several have data, their metadata
+//! replicas decide together which of them continues. Once the metadata log has a leader, the replicas of each leaderless partition do the
+//! same.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,15 +18,16 @@ use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::metadata::post::MetadataPost;
 
-/// When the metadata has had a leader for so long, partitions have theirs if they can, and it names all disks that are new.
+/// Once the metadata log has had a leader for this long, all partitions that can elect one have done so, and the metadata lists all new
+/// disks.
 const SETTLES_WITHIN: Duration = Duration::from_secs(5);
 
-/// How people have accepted a loss.
+/// How an operator accepted a loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Acceptance {
-    /// At the start of this node.
+    /// With a flag at the start of this node.
     Flag,
-    /// While it runs, and for all nodes at once.
+    /// With a command at runtime, for all nodes at once.
     Command,
 }
 
@@ -38,7 +39,7 @@ impl Acceptance {
         }
     }
 
-    /// What people have to do afterwards.
+    /// Returns what the operator has to do afterwards.
     const fn remedy(self) -> &'static str {
         match self {
             Self::Flag => "; leave that flag out at the next start",
@@ -48,7 +49,7 @@ impl Acceptance {
 }
 
 impl Founding {
-    /// Whether only this node has anything of its cluster: all other members say that they are in none, on disks that it does not know.
+    /// Whether only this node has data of its cluster: all other members report that they are in no cluster, on unknown disks.
     fn is_last(&self, members: &[ReplicaId]) -> bool {
         let is_new = |member: &ReplicaId| {
             self.heard.get(&member.node).is_some_and(|standing| {
@@ -60,7 +61,7 @@ impl Founding {
             && members.iter().all(|member| *member == self.me || is_new(member))
     }
 
-    /// All copies of the metadata that are left. None while a member has not said what it has.
+    /// Returns all surviving replicas of the metadata log, or `None` while a member has not reported its status.
     fn heirs(&self, members: &[ReplicaId]) -> Option<Voters> {
         let mut heirs = vec![self.me];
         for member in members.iter().filter(|member| member.node != self.me.node) {
@@ -74,7 +75,7 @@ impl Founding {
 }
 
 impl ShardHost {
-    /// On shard 0: goes on without lost disks if people accept that.
+    /// On shard 0: continues without the lost disks if an operator has accepted the loss.
     pub(super) fn poll_loss(&mut self) {
         let Some(cluster) = &mut self.state.cluster else { return };
         let Some((accepted, founding)) = cluster.accepts_loss.zip(cluster.founding.as_ref()) else { return };
@@ -92,7 +93,7 @@ impl ShardHost {
         if cluster.loss_due.is_some() || cluster.leaders.of(PartitionId::METADATA).is_some_and(leads_on) {
             return self.poll_lost_partitions(accepted);
         }
-        // What a node has said before it stopped says nothing of the disk with which it starts next.
+        // A node's report from before it stopped says nothing about the disk that it restarts with.
         let is_there =
             |member: &ReplicaId| member.node == cluster.me.node || cluster.replicas.is_heard(member.node);
         let members = self.state.catalog.members();
@@ -120,14 +121,14 @@ impl ShardHost {
         self.state.forgo_lost_copies();
     }
 
-    /// On shard 0: the metadata has a leader. Partitions may have lost their majorities all the same.
+    /// On shard 0, once the metadata log has a leader: recovers the partitions that have lost their majorities.
     fn poll_lost_partitions(&mut self, accepted: Acceptance) {
         let Some(cluster) = &mut self.state.cluster else { return };
         let due = *cluster.loss_due.get_or_insert(cluster.now + SETTLES_WITHIN);
         if cluster.now < due || !cluster.leaders.are_current() {
             return;
         }
-        // What is lost later on, nobody has accepted.
+        // The acceptance does not cover later losses.
         cluster.accepts_loss = None;
         let (here, leaders) = (self.state.identity.node, &cluster.leaders);
         let is_orphan = |id: PartitionId| {
@@ -155,7 +156,7 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// On shard 0: other members that have another disk than the cluster knows.
+    /// On shard 0: returns the other members whose disk differs from the one in the metadata.
     pub(super) fn replaced_members(&self) -> Vec<NodeId> {
         let founding = self.cluster.as_ref().and_then(|cluster| cluster.founding.as_ref());
         let Some(founding) = founding else { return Vec::new() };
@@ -166,8 +167,8 @@ impl ShardState {
         self.catalog.members().iter().filter(is_replaced).map(|member| member.node).collect()
     }
 
-    /// Partitions of this shard without a leader go on with the copies that are left, if most disks with one are lost. People are told what
-    /// becomes of each.
+    /// Lets this shard's leaderless partitions continue with their surviving replicas, if most of their disks are lost. Logs the outcome
+    /// for each.
     pub(crate) fn inherit_partitions(&mut self) {
         let Some(cluster) = &mut self.cluster else { return };
         let mut told: BTreeMap<(&str, String), Vec<String>> = BTreeMap::new();
@@ -194,11 +195,11 @@ impl ShardState {
                     named(&away)
                 )
             } else if cluster.replicas.inherit(cluster.now, id, Voters(heirs), &self.store) {
-                "most disks with a copy are lost; the copy here goes on, unless another node has more, which this log names then; if \
+                "most disks with a replica are lost; the replica here goes on, unless another node has more, which this log names then; if \
                  there is still no leader after a minute, run `cluster recover`"
                     .to_owned()
             } else {
-                "nothing is given up, because most copies that vote are there".to_owned()
+                "nothing is given up, because most voting replicas are available".to_owned()
             };
             told.entry((topic.name.as_str(), outcome)).or_default().push(id.index.to_string());
         }
@@ -207,7 +208,7 @@ impl ShardState {
         }
     }
 
-    /// Copies here that --accept-loss was to let go on, and do not, because another node has more: people are told which.
+    /// Logs the local replicas that do not continue despite --accept-loss, because another node has more records.
     pub(super) fn tell_ahead(&mut self) {
         let Some(cluster) = &mut self.cluster else { return };
         let mut ahead: BTreeMap<NodeId, Vec<String>> = BTreeMap::new();
@@ -223,7 +224,7 @@ impl ShardState {
         }
     }
 
-    /// Of all copies that this node knows of, only its own are left.
+    /// Declares all known replicas lost except this node's own.
     pub(crate) fn forgo_lost_copies(&mut self) {
         let Some(cluster) = &mut self.cluster else { return };
         let me = cluster.me;

@@ -1,4 +1,4 @@
-//! The metadata of the cluster on every node: what its log has committed is applied in its order.
+//! Applies the committed entries of the cluster's metadata log, in order, on every node.
 
 use ringmain_metadata::catalog::Change;
 use ringmain_metadata::controller::{Decision, Origin};
@@ -27,14 +27,14 @@ const DECOMPRESSED_BYTES_MAX: usize = 1 << 20;
 pub(super) struct Decided {
     pub(super) origin: Origin,
     pub(super) decision: Decision,
-    /// Told when so much of the metadata is applied here.
+    /// The decision is delivered once the metadata is applied locally up to this offset.
     pub(super) metadata: Offset,
-    /// Not later than that.
+    /// The deadline for that.
     pub(super) due: Mono,
 }
 
 impl ShardHost {
-    /// Takes up the copies that this node had when it stopped.
+    /// Initializes the replicas that this node had when it stopped.
     pub(super) fn begin_copies(&mut self) {
         let is_first = self.state.identity.shard == ShardId(0);
         let log = self.state.store.partition(PartitionId::METADATA);
@@ -46,11 +46,11 @@ impl ShardHost {
             && let Some(log) = log
         {
             (cluster.applied, cluster.logged) = (log.high_watermark(), log.high_watermark());
-            // Any change that was applied at the start may be a revocation.
+            // Any change that was applied at startup may be a revocation.
             cluster.grants.revoked = cluster.applied;
             if log.is_replicated() {
                 let id = PartitionId::METADATA;
-                // Who founded the cluster and stopped before its log says who votes is still the only one who does.
+                // A founder that stopped before its log recorded the voters is still the only voter.
                 let founds = log.voters().is_none() && log.vote().candidate == Some(self.state.identity.node);
                 let initial = if founds { Voters(vec![cluster.me]) } else { Voters::default() };
                 cluster.replicas.add(cluster.now, &self.state.store, id, cluster.me, initial);
@@ -70,7 +70,7 @@ impl ShardHost {
         self.state.guard_peer_port(self.access.login_desk.logins.demand, &mut Effects::new());
     }
 
-    /// A partition exists: this shard has a copy of it, the only one, or none.
+    /// Sets up a partition on this shard: as a replica, as the only replica, or not at all.
     pub(crate) fn take_up(&mut self, id: PartitionId) {
         if self.state.owner(id) != self.state.identity.shard {
             return;
@@ -96,13 +96,13 @@ impl ShardHost {
             self.state.want_copies(id);
         }
         if is_new && is_here {
-            // A start that finds an older log damaged would else take it for one that has lost all it had: the epoch in which a
-            // cluster creates something is no generation of this node.
+            // Otherwise a restart that finds an older log corrupt would assume that this partition lost all its data: the epoch in which a
+            // cluster creates a partition is not a generation of this node.
             self.state.store.log_committed(id);
         }
     }
 
-    /// On shard 0: applies what is committed and not applied yet, below `upto`.
+    /// On shard 0: applies the committed, unapplied changes below `upto`.
     pub(crate) fn apply_metadata(&mut self, upto: Offset, effects: &mut Effects<Mail>) {
         let Some(log) = self.state.store.partition(PartitionId::METADATA).filter(|log| log.is_replicated())
         else {
@@ -144,7 +144,8 @@ impl ShardHost {
         self.tell_decided(effects);
     }
 
-    /// On shard 0: lets all shards know when what was decided before the controller was heard is applied. They read it behind that.
+    /// On shard 0: notifies all shards once the decisions from before the controller was heard are applied. They receive the notice after
+    /// those changes.
     pub(super) fn poll_current(&mut self) {
         let Some(cluster) = self.state.cluster.as_ref().filter(|cluster| !cluster.leaders.are_current())
         else {
@@ -163,7 +164,7 @@ impl ShardHost {
         }
     }
 
-    /// Tells what another node's controller decided, as far as its metadata is here.
+    /// Delivers the decisions of another node's controller whose metadata has been applied locally.
     pub(super) fn tell_decided(&mut self, effects: &mut Effects<Mail>) {
         let Some(cluster) = &mut self.state.cluster else { return };
         let applied = cluster.applied;
@@ -176,8 +177,8 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// Topics from before the cluster was founded have their one copy on its founder. A node that learns of a topic before it
-    /// learns that has opened its partitions, which are empty and in the way of reading them there.
+    /// Removes the local partitions of topics that predate the cluster, whose only replica is on the founder. A node that learned of such a
+    /// topic before the founder has opened empty partitions, which would prevent reading them remotely.
     pub(crate) fn leave_to_founder(&mut self, effects: &mut Effects<Mail>) {
         let ids = self.store.partitions().map(Partition::id);
         let ids = ids.filter(|&id| {
@@ -188,7 +189,7 @@ impl ShardState {
         }
     }
 
-    /// The copies that are wanted follow the members: one whose disk was replaced has another.
+    /// Updates each partition's desired replicas from the members: a member whose disk was replaced has a new replica.
     pub(crate) fn want_members(&mut self) {
         let here = self.store.partitions().filter(|partition| partition.is_replicated()).map(Partition::id);
         here.collect::<Vec<_>>().into_iter().for_each(|id| self.want_copies(id));
@@ -197,7 +198,7 @@ impl ShardState {
         }
     }
 
-    /// Tells the copy of a partition on this shard which others there are to be.
+    /// Sets the desired replicas of one of this shard's partitions.
     pub(super) fn want_copies(&mut self, id: PartitionId) {
         if let Some(cluster) = &mut self.cluster {
             let (wanted, mandate) = (Voters(self.catalog.wanted_copies(id)), self.catalog.mandate(id));
@@ -205,11 +206,11 @@ impl ShardState {
         }
     }
 
-    /// Nodes of an older version pass over changes of settings of groups. They would give groups other times, and as controllers write down
-    /// all settings without those: so the log gets all of them behind such a change.
+    /// Logs all group settings again after a change to them. Older nodes skip such changes, so they would apply different times to groups
+    /// and, as controllers, write all settings without them.
     pub(super) fn log_group_settings(&mut self) {
         let log = self.store.partition(PartitionId::METADATA);
-        // What is not applied yet may change them.
+        // Unapplied changes may alter the settings.
         let is_current = |cluster: &Cluster| log.is_some_and(|log| log.end() == cluster.applied);
         let leads = |cluster: &Cluster| cluster.replicas.leads(PartitionId::METADATA);
         if self.cluster.as_ref().is_some_and(|cluster| leads(cluster) && is_current(cluster))
@@ -219,7 +220,7 @@ impl ShardState {
         }
     }
 
-    /// Puts a change that nobody has asked for into the metadata log. It is applied like any other when it is committed.
+    /// Appends an automatic change to the metadata log. It is applied like any other once committed.
     pub(super) fn log_unasked(&mut self, change: &Change) {
         let mut builder = BatchBuilder::new(Codec::None);
         builder.append(TimestampMs(0), None, Some(&change.encode()), &[]);

@@ -1,18 +1,18 @@
-//! A node among others: its copies of partitions, what it asks other nodes, and how all of them come to be one cluster.
+//! The cluster logic of a node: its partition replicas, its requests to other nodes, and cluster formation.
 //!
-//! Logic without IO. Each shard has its own part: the copies of its partitions talk to those of the same partitions on other
-//! nodes, over the shard's own [links](crate::peer). Shard 0 also has the metadata, which is a replicated partition like any other;
-//! its leader is the controller.
+//! Logic without IO. Each shard has its own state: its replicas communicate with those of the same partitions on other nodes, over the
+//! shard's own [links](crate::peer). Shard 0 also has the metadata, which is a replicated partition like any other; its leader is the
+//! controller.
 //!
-//! Reading order: this file (turns), `copies` (what they say, as frames), `founding`, `metadata` (what is decided, on every node),
-//! `remote` (what other nodes were asked), `relay` (through another shard),
-//! `forwarding` (requests for partitions that another node leads), `echoes` (whether that one hears them), `distant` (records that have
-//! no copy here), `watermarks` (readers at the end of a copy), `clients` (those that go there themselves), `listing` (those that ask for
-//! all topics), `lease` and `grants` (whether the metadata here is current), `knowledge` and `fence` (what is served while it is not),
-//! `auth` (the login mode of the cluster), `held` (what may be forgotten), `inquiry`, `health`, `behind` and `drivers`
-//! (what people are told), `room` (what producers are told of full disks), `loss` (most disks are lost), `returned` (one that its cluster has gone
-//! on without), `set_back` (one that is an older copy), `certainty` (answers that only a leader may give),
-//! `growth` (nodes that come and go, partitions that move).
+//! Reading order: this file (per-iteration work), `copies` (replica messages as frames), `founding`, `metadata` (applying decisions on
+//! every node), `remote` (outstanding requests to other nodes), `relay` (sending through another shard), `forwarding` (requests for
+//! partitions that another node leads), `echoes` (whether that node receives them), `distant` (records without a local replica),
+//! `watermarks` (readers at the end of a replica), `clients` (clients that connect to leaders), `listing` (requests for all topics),
+//! `lease` and `grants` (whether the local metadata is current), `knowledge` and `fence` (what is served while it is not), `auth` (the
+//! cluster's authentication mode), `held` (what may be discarded), `inquiry`, `health`, `behind` and `drivers` (reports for operators),
+//! `room` (full-disk errors for producers), `loss` (loss of most disks), `returned` (a disk that its cluster has continued without),
+//! `set_back` (a disk that is an older copy), `certainty` (responses that only a leader may give), `growth` (adding and removing nodes,
+//! moving partitions).
 
 mod auth;
 pub(crate) mod certainty;
@@ -76,16 +76,16 @@ use remote::RemoteRequests;
 use set_back::{Memory, Past};
 use watermarks::Watermarks;
 
-/// One shard's part in the cluster.
+/// The cluster state of one shard.
 #[derive(Debug)]
 pub(crate) struct Cluster {
-    /// What copies on this node's disk are called.
+    /// The ID of the replicas on this node's disk.
     me: ReplicaId,
     pub(crate) replicas: Replicas,
-    /// Frames that a connection had no room for yet.
+    /// Messages that did not fit into their connection's queue yet.
     backlog: BTreeMap<Peer, VecDeque<Message>>,
     pub(crate) leaders: Leaders,
-    /// What other nodes were asked and have not answered.
+    /// Outstanding requests to other nodes.
     pub(crate) remote: RemoteRequests,
     forwarded: Forwarded,
     echoes: Echoes,
@@ -96,36 +96,36 @@ pub(crate) struct Cluster {
     pub(crate) lease: lease::Lease,
     grants: grants::Grants,
     peer_modes: auth::PeerModes,
-    /// Since when this shard expects to have current metadata in a moment.
+    /// Since when this shard has been expecting current metadata shortly.
     behind_since: Option<Mono>,
-    /// Kafka clients that wait until all topics are known here, and until when.
+    /// Kafka clients that wait until all topics are known here, with their deadlines.
     listings: BTreeMap<ConnectionId, Mono>,
-    /// The same for those who ask for topics by name.
+    /// Kafka clients that wait for topics that they requested by name, with their deadlines.
     namings: BTreeMap<ConnectionId, Mono>,
-    /// When to look how far the copies of compacted partitions are.
+    /// When to next check the progress of the replicas of compacted partitions.
     held_due: Mono,
-    /// On shard 0: what it knows of the others.
+    /// On shard 0: what it knows about the other nodes for forming the cluster.
     founding: Option<Founding>,
-    /// On shard 0: how far their disks have come.
+    /// On shard 0: the progress of the other nodes' disks.
     memory: Option<Memory>,
-    /// How far this node's disk has come, and who knows better.
+    /// The progress of this node's disk, and which nodes remember a later state.
     pub(crate) past: Past,
-    /// People accept that disks are lost for good, if they are now.
+    /// Set if an operator has accepted the permanent loss of the disks that are missing now.
     pub(crate) accepts_loss: Option<Acceptance>,
-    /// The cluster has gone on without what this node has.
+    /// The cluster has continued without this node's data.
     is_given_up: bool,
-    /// Partitions with a copy here that would lose records to its leader, and the node of that one, as long as it is not known whether the
-    /// cluster has gone on without what this node has. None as soon as this start has heard a controller and all that was decided before.
+    /// Local replicas that would lose records to their leader, with the leader's node, while it is unknown whether the cluster has
+    /// continued without this node's data. `None` once this run has heard from a controller and has all earlier decisions.
     held_back: Option<BTreeMap<PartitionId, NodeId>>,
-    /// On shard 0: when to look which partitions have no leader because of that. None before the metadata has one.
+    /// On shard 0: when to next check which partitions are leaderless because of lost disks. `None` until the metadata log has a leader.
     loss_due: Option<Mono>,
-    /// On shard 0: the metadata below is applied.
+    /// On shard 0: the metadata below this offset is applied.
     applied: Offset,
-    /// On shard 0: the log says of the metadata below that it is committed.
+    /// On shard 0: the WAL records that the metadata below this offset is committed.
     logged: Offset,
-    /// A change that nobody has asked for is in the metadata log and not applied yet.
+    /// An automatic change is in the metadata log and not applied yet.
     is_changing: bool,
-    /// Decisions of another node's controller that wait for their metadata.
+    /// Decisions of another node's controller that wait for their metadata to arrive.
     decided: Vec<metadata::Decided>,
     now: Mono,
     has_begun: bool,
@@ -133,10 +133,10 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Of a shard that says `this` of itself, among `peers`.
+    /// Creates the state for the shard described by `this`, among `peers`.
     pub(crate) fn new(this: &Introduction, peers: impl Iterator<Item = NodeId>, seed: u64) -> Self {
         let me = ReplicaId { node: this.node, copy: copy_of(this.disk) };
-        // One that was admitted knows its cluster from the start.
+        // A node that was admitted knows its cluster from the start.
         let founding =
             (this.shard == ShardId(0)).then(|| Founding::new(me, peers).admitted(this.cluster.is_some()));
         Self {
@@ -188,7 +188,7 @@ impl Cluster {
         deadlines.into_iter().flatten().min()
     }
 
-    /// Whether no other node has to answer by `latest`, nobody waits for a controller, and no records of other nodes are kept for too long.
+    /// Whether no response is due by `latest`, no request waits for a controller, and no cached remote records have expired.
     fn has_nothing_due(&self, now: Mono, latest: Mono) -> bool {
         self.remote.deadline().is_none_or(|due| due > latest)
             && self.forwarded.deadline().is_none()
@@ -198,7 +198,7 @@ impl Cluster {
 }
 
 impl ShardHost {
-    /// Another node says something.
+    /// Dispatches a frame from another node.
     pub(crate) fn handle_peer_frame(&mut self, now: Now, frame: &PeerFrame<'_>, effects: &mut Effects<Mail>) {
         let from = frame.from.peer;
         let Some(cluster) = &mut self.state.cluster else { return };
@@ -261,7 +261,7 @@ impl ShardHost {
         }
     }
 
-    /// The way to another node has changed.
+    /// Handles a change in the state of the link to another node.
     pub(crate) fn handle_link_event(&mut self, now: Mono, event: LinkEvent, effects: &mut Effects<Mail>) {
         if let LinkEvent::Up { peer, .. } = event {
             self.state.tell_remembered(peer);
@@ -283,7 +283,7 @@ impl ShardHost {
             LinkEvent::Lost { peer, loss } => {
                 cluster.backlog.remove(&peer);
                 cluster.past.handle_lost(peer.node, loss);
-                // A connection that only ended is made again at once; then it shows whether the process did.
+                // A connection that merely closed is reopened immediately, which shows whether the process is gone.
                 if loss != Loss::Closed {
                     cluster.replicas.handle_lost(now, peer, &mut self.state.store);
                 }
@@ -292,7 +292,8 @@ impl ShardHost {
         }
     }
 
-    /// Takes up the copies that this node had, once: before the first turn where somebody serves, for there may be very many.
+    /// Initializes this node's existing replicas, once. There may be very many, so this runs before the first iteration that serves
+    /// clients.
     pub(crate) fn begin_in_cluster(&mut self, now: Mono) {
         if let Some(cluster) = self.state.cluster.as_mut().filter(|cluster| !cluster.has_begun) {
             (cluster.now, cluster.has_begun) = (now, true);
@@ -300,7 +301,7 @@ impl ShardHost {
         }
     }
 
-    /// What the cluster has to do before the store's turn ends: votes go into its log.
+    /// Runs the cluster work that must precede the store's end of iteration, because votes are written to its log.
     pub(crate) fn poll_cluster(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         let Some(cluster) = &mut self.state.cluster else { return };
         cluster.now = now;
@@ -317,11 +318,11 @@ impl ShardHost {
         while let Some(id) = self.state.cluster.as_mut().and_then(|cluster| cluster.replicas.poll_refilled())
         {
             let name = self.state.catalog.name_of(id);
-            tracing::info!("the copy of {name} on this node has been filled again from the others");
+            tracing::info!("the replica of {name} on this node has been restored from the other replicas");
         }
         self.state.tell_ahead();
         self.poll_leaders();
-        // Who waits for a change of this node's controller applies it.
+        // A request that waits for a change of this node's controller applies that change itself.
         self.handle_store(now, effects);
         self.apply_metadata(Offset(i64::MAX), effects);
         self.poll_current();
@@ -341,7 +342,8 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// The log may have come further: followers say so, and leaders look what a majority has. False before the copies are taken up.
+    /// Handles progress of the log: followers report it, and leaders check what a majority has. Returns false before the replicas are
+    /// initialized.
     pub(crate) fn look_at_copies(&mut self, now: Mono) -> bool {
         let Some(cluster) = &mut self.cluster else { return true };
         if cluster.has_begun {
@@ -351,7 +353,7 @@ impl ShardState {
         cluster.has_begun
     }
 
-    /// Sends what copies on other nodes wait for, ahead of the rest of a turn: batches, if some have left for the log, and answers.
+    /// Sends what remote replicas wait for, ahead of the rest of an iteration: batches, if any were submitted to the log, and responses.
     pub(crate) fn hurry_copies(&mut self, now: Mono, has_batches: bool, effects: &mut Effects<Mail>) {
         if let Some(cluster) = self.cluster.as_mut().filter(|_| has_batches) {
             cluster.replicas.feed_followers(now, &mut self.store, effects);
@@ -359,7 +361,7 @@ impl ShardState {
         self.send_copies();
     }
 
-    /// The same behind it, when batches have left for the log: followers are sent them while they are written here.
+    /// Runs the cluster work after batches were submitted to the log: sends them to followers while they are written locally.
     pub(crate) fn feed_copies(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         let Some(cluster) = &mut self.cluster else { return };
         cluster.replicas.feed_followers(now, &mut self.store, effects);
@@ -367,7 +369,7 @@ impl ShardState {
         self.beat(now);
     }
 
-    /// Says that this node is there, and what keeps its copies back.
+    /// Sends a heartbeat, along with any condition that holds this node's replicas back.
     fn beat(&mut self, now: Mono) {
         let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };
         if cluster.beaten.is_some_and(|beaten| now < beaten + HEARTBEAT_EVERY) {
@@ -376,7 +378,7 @@ impl ShardState {
         cluster.beaten = Some(now);
         let is_full = self.store.lacks_disk_room();
         for peer in links.connected() {
-            // One that has no room for it is being sent enough else.
+            // A link whose queue is full has enough other traffic to act as a heartbeat.
             let _ = links.send(peer, encode(Kind::Alive, &(), []));
             if is_full {
                 let _ = links.send(peer, encode(Kind::DiskFull, &(), []));
@@ -388,7 +390,7 @@ impl ShardState {
         self.tell_reached();
     }
 
-    /// The shard of another node that serves a partition there.
+    /// Returns the shard of another node that owns a partition there.
     pub(crate) fn counterpart(&self, node: NodeId, partition: PartitionId) -> Option<Peer> {
         let shards = self.links.as_ref()?.shards(node)?;
         Some(Peer { node, shard: placement::owner(partition, shards) })

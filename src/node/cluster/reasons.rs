@@ -1,27 +1,27 @@
-//! The border between reasons and what nodes tell each other: the numbers of the native protocol, and whether copies are lacking. Nodes of
-//! older versions take a number that is new to them for an error inside the broker.
+//! Maps reasons to and from their encoding between nodes: the native protocol's error codes, and a flag for too few replicas. Older nodes
+//! treat an unknown code as an internal error.
 
 use ringmain_shard::reason::Reason;
 use ringmain_wire::native::errors::ErrorCode;
 
 use crate::native::code_of;
 
-/// Reasons for which the native protocol has no number. Nodes that do not know them never ask for what they refuse.
+/// Reasons without a native error code. Nodes that do not know them never send the requests that cause them.
 const OWN: [(Reason, u16); 3] =
     [(Reason::UserExists, 1_024), (Reason::UnknownUser, 1_025), (Reason::NotPermitted, 1_026)];
 
-/// What another node is told.
+/// Returns the code sent to another node.
 pub(super) fn number_of(reason: Reason) -> u16 {
     let own = OWN.iter().find(|(own, _)| *own == reason);
     own.map_or_else(|| code_of(reason).number(), |(_, number)| *number)
 }
 
-/// Whether it is told as well that copies are lacking.
+/// Whether the flag for too few replicas is sent along with the code.
 pub(super) const fn lacks_copies(reason: Reason) -> bool {
     matches!(reason, Reason::NeverEnoughCopies | Reason::TooFewCopies | Reason::StoredOnTooFewCopies)
 }
 
-/// The reason that another node has told together with that.
+/// Returns the reason for a code that was received with the flag for too few replicas.
 pub(super) const fn of_too_few_copies(reason: Reason) -> Reason {
     match reason {
         Reason::TimedOut => Reason::StoredOnTooFewCopies,
@@ -30,7 +30,7 @@ pub(super) const fn of_too_few_copies(reason: Reason) -> Reason {
     }
 }
 
-/// What another node has told; none if all went well.
+/// Decodes a code from another node; `None` for success.
 pub(super) fn reason_of(number: u16) -> Option<Reason> {
     if let Some((reason, _)) = OWN.iter().find(|(_, own)| *own == number) {
         return Some(*reason);

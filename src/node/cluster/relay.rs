@@ -1,7 +1,7 @@
-//! Questions for a shard of another node with which this one has no connection: a shard of this node that has one carries them there, and
-//! the answers back. The number of a request says whose it is. The carrier watches over it as over one of its own.
+//! Relays requests to a remote shard that this shard has no connection to: a local shard that has one carries them there, and the responses
+//! back. A request's number identifies its shard. The carrier tracks it like one of its own.
 //!
-//! Records never go this way. They come to the owner of their partition first, which is connected with the other owners.
+//! Records are never relayed. They go to their partition's owner first, which is connected to the owners on other nodes.
 
 use core::time::Duration;
 
@@ -15,37 +15,37 @@ use crate::host::ShardHost;
 use crate::metadata::post::MetadataPost;
 use crate::peer::Peer;
 
-/// One line of a letter between shards.
+/// A relay message in an envelope between shards.
 #[derive(Debug)]
 pub enum RelayPost {
-    /// To be sent to another node.
+    /// A frame to send to another node.
     Carry {
-        /// To whom.
+        /// The destination.
         to: Peer,
-        /// The sender's number for it, and until when it waits for an answer, if it does.
+        /// The sender's request number and deadline, if it expects a response.
         request: Option<(u64, Mono)>,
-        /// What.
+        /// The frame.
         frame: Vec<Bytes>,
     },
-    /// What came of the request of that number.
+    /// The result of the request with this number.
     Back(u64, Relayed),
 }
 
-/// What came of a request.
+/// The result of a relayed request.
 #[derive(Debug)]
 pub enum Relayed {
-    /// Nothing, and nothing will.
+    /// No response arrived, and none will.
     Unanswered,
-    /// How replicas stand.
+    /// The state of replicas.
     Replicas(Vec<PartitionReplicas>),
-    /// The frame for a client that has asked about groups.
+    /// The response frame for a client's group request.
     Group(Bytes),
-    /// What takes most of a shard.
+    /// A shard's busiest partitions.
     Heat(ShardHeat),
 }
 
 impl ShardHost {
-    /// Sends a frame to any shard of another node. False if there is no way there.
+    /// Sends a frame to any shard of another node. Returns false if there is no route.
     pub(crate) fn send_to_any(&mut self, to: Peer, request: Option<(u64, Mono)>, frame: Vec<Bytes>) -> bool {
         let Some(links) = &mut self.state.links else { return false };
         let carrier = links.carrier_to(to);
@@ -61,7 +61,7 @@ impl ShardHost {
         can
     }
 
-    /// Sends each of them the `question` of a number of its own, whose answer is `awaited`. Gives how many there was a way to.
+    /// Sends each peer the frame that `question` builds from a new request number, and tracks it as `awaited`. Returns how many were sent.
     pub(super) fn ask_each(
         &mut self,
         peers: Vec<Peer>,
@@ -83,7 +83,7 @@ impl ShardHost {
         asked
     }
 
-    /// Another node has answered a request of this one, whichever shard has made it.
+    /// Handles another node's response to a request from any shard of this node.
     pub(crate) fn handle_relayed(&mut self, request: u64, relayed: Relayed) {
         let is_carried = |request: &RemoteRequest| matches!(request, RemoteRequest::Carried);
         if self
@@ -100,7 +100,7 @@ impl ShardHost {
             Relayed::Group(frame) => self.handle_group_told(request, frame),
             Relayed::Heat(heat) => self.handle_heat_told(request, Some(heat)),
             Relayed::Unanswered => {
-                // As if the other node knew nothing; the number is that of one of them.
+                // Treat it as an empty response. The number matches only one of these kinds.
                 self.handle_replicas_told(request, Vec::new());
                 self.handle_group_told(request, Bytes::new());
                 self.handle_heat_told(request, None);
@@ -108,23 +108,24 @@ impl ShardHost {
         }
     }
 
-    /// Tells the shard whose request that is.
+    /// Passes a result to the shard that made the request.
     pub(super) fn carry_back(&mut self, request: u64, relayed: Relayed) {
         self.peers
             .metadata_post
             .push(asker_of(request), MetadataPost::Relay(RelayPost::Back(request, relayed)));
     }
 
-    /// Another shard of this node has written.
+    /// Handles a relay message from another shard of this node.
     pub(crate) fn handle_relay_post(&mut self, now: Mono, line: RelayPost) {
         let (Some(cluster), Some(links)) = (&mut self.state.cluster, &mut self.state.links) else { return };
         match line {
-            // Who waits for what comes of it is told after a while that nothing has.
+            // If the frame is lost, any request that depends on it times out.
             RelayPost::Carry { to, request: None, frame } => {
                 let _ = links.send(to, frame);
             }
             RelayPost::Carry { to, request: Some((request, due)), frame } => {
-                // Its client may have gone on through another node meanwhile, and an old commit would take its group back.
+                // Do not send a late request: its client may have continued through another node, and a stale commit would rewind its
+                // group.
                 let is_late = due <= now || cluster.replicas.reads_late(now);
                 if !is_late && links.send(to, frame).is_ok() {
                     cluster.remote.insert(request, to, due, RemoteRequest::Carried);

@@ -1,4 +1,4 @@
-//! What this shard has asked other nodes: one table for requests of all kinds, and one place where those end that are never answered.
+//! Tracks this shard's outstanding requests to other nodes: one table for all kinds, and one place that fails those without a response.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,70 +19,70 @@ use crate::host::mail::{Mail, RequestNumber, ShardReport};
 use crate::peer::Peer;
 use crate::transactions::Origin as TransactionOrigin;
 
-/// A request to one shard of another node, by what waits for its answer here.
+/// A request to a shard of another node, identified by what waits for its response here.
 #[derive(Debug)]
 pub(crate) enum RemoteRequest {
-    /// A batch of so many bytes was sent on; the ticket completes as if this shard's log had taken it.
+    /// A forwarded batch of this many bytes; the ticket completes as if this shard's log had accepted it.
     Produce(Ticket, usize),
-    /// An offset is looked for, for the share of a search and the place in it.
+    /// An offset lookup, with its sub-request and its index in that.
     Find(RequestNumber, usize),
-    /// The controller is to decide.
+    /// A command for the controller.
     Decide {
-        /// Who asked.
+        /// The requester.
         origin: Origin,
-        /// Whether asking twice does the same as asking once.
+        /// Whether the command is idempotent.
         is_repeatable: bool,
     },
-    /// How the replicas of a topic stand, for a client's request.
+    /// A query for the state of a topic's replicas, for a client's request.
     Replicas(RequestNumber),
-    /// What takes most of a shard, for a client's request.
+    /// A query for a shard's busiest partitions, for a client's request.
     Heat(RequestNumber),
-    /// Records that have no copy here.
+    /// A read of records that have no local replica.
     Read(Place),
-    /// Whether more of a partition is committed than the copy here knows. Nobody waits: it is remembered so that it is not asked again.
+    /// A query for a partition's high watermark. Nothing waits for it; it is tracked only to avoid duplicates.
     Watermark(PartitionId),
-    /// A client's request about groups.
+    /// A client's group request.
     Group(WaitingForGroup),
-    /// Something about a transaction.
+    /// A transaction request.
     Transaction(TransactionOrigin),
-    /// One of another shard of this node, which has no connection there.
+    /// A request relayed for another local shard, which has no connection to the destination.
     Carried,
 }
 
-/// The lowest bits of a request's number are that of its shard.
+/// The lowest bits of a request number identify its shard.
 const SHARD_BITS: u32 = u16::BITS;
 
-/// The shard that has made a request.
+/// Returns the shard that made a request.
 pub(super) const fn asker_of(number: u64) -> ShardId {
     ShardId(number as u16)
 }
 
-/// All that have not ended.
+/// The outstanding requests to other nodes.
 #[derive(Debug, Default)]
 pub(crate) struct RemoteRequests {
     last: u64,
     open: BTreeMap<u64, (Peer, Mono, RemoteRequest)>,
     due: BTreeSet<(Mono, u64)>,
-    /// Batches that were sent on.
+    /// The number of forwarded batches in flight.
     produces: usize,
-    /// Their bytes, for each shard that was ever sent some.
+    /// Their bytes, for each shard that was ever sent any.
     produced_bytes: BTreeMap<Peer, u64>,
 }
 
 impl RemoteRequests {
-    /// Of the start that `seed` belongs to. Another node may still answer what an earlier start has asked, so each has numbers of
-    /// its own.
+    /// Creates the table for the run with this `seed`. Each run uses its own numbers, because another node may still respond to an earlier
+    /// run's requests.
     pub(super) fn new(seed: u64, shard: ShardId) -> Self {
         Self { last: seed << SHARD_BITS | u64::from(shard.get()), ..Self::default() }
     }
 
-    /// A number that no other request has.
+    /// Returns a unique request number.
     pub(crate) fn next_number(&mut self) -> u64 {
         self.last = self.last.wrapping_add(1 << SHARD_BITS);
         self.last
     }
 
-    /// `to` was asked under this number, and may take until `due`.
+    /// Registers a request that was sent to `to` and times out at `due`.
     pub(crate) fn insert(&mut self, number: u64, to: Peer, due: Mono, request: RemoteRequest) {
         self.due.insert((due, number));
         if let RemoteRequest::Produce(_, bytes) = request {
@@ -92,12 +92,12 @@ impl RemoteRequests {
         self.open.insert(number, (to, due, request));
     }
 
-    /// What waits for the answer under this number.
+    /// Returns the outstanding request with this number.
     pub(crate) fn get(&self, number: u64) -> Option<&RemoteRequest> {
         self.open.get(&number).map(|(.., request)| request)
     }
 
-    /// The answer to such a request has come under this number: what waited for it. None where another kind did, or nobody any more.
+    /// Removes and returns the request that a response is for. Returns `None` if it is of another kind or no longer outstanding.
     pub(crate) fn answer(
         &mut self,
         number: u64,
@@ -117,7 +117,7 @@ impl RemoteRequests {
         Some(request)
     }
 
-    /// Takes those out that were to be answered by then.
+    /// Removes and returns the requests that are due by `latest`.
     fn take_late(&mut self, latest: Mono) -> Vec<(u64, RemoteRequest)> {
         let mut late = Vec::new();
         while let Some(&(_, number)) = self.due.first().filter(|(due, _)| *due <= latest) {
@@ -126,29 +126,29 @@ impl RemoteRequests {
         late
     }
 
-    /// Takes those out that are so.
+    /// Removes and returns the requests that match `is_wanted`.
     fn take(&mut self, is_wanted: impl Fn(Peer, &RemoteRequest) -> bool) -> Vec<(u64, RemoteRequest)> {
         let wanted = self.open.iter().filter(|(_, (to, _, request))| is_wanted(*to, request));
         let numbers: Vec<u64> = wanted.map(|(&number, _)| number).collect();
         numbers.into_iter().filter_map(|number| Some((number, self.remove(number)?))).collect()
     }
 
-    /// How many batches were sent on and are not answered.
+    /// Returns the number of unacknowledged forwarded batches.
     pub(super) fn produces(&self) -> usize {
         self.produces
     }
 
-    /// The bytes of those that went to `peer`.
+    /// Returns the bytes of unacknowledged batches forwarded to `peer`.
     pub(super) fn unanswered_bytes(&self, peer: Peer) -> u64 {
         self.produced_bytes.get(&peer).copied().unwrap_or(0)
     }
 
-    /// When the first of them has taken too long.
+    /// Returns the earliest request deadline.
     pub(super) fn deadline(&self) -> Option<Mono> {
         self.due.first().map(|&(due, _)| due)
     }
 
-    /// The shards that owe answers for which somebody waits.
+    /// Returns the shards that owe responses which a request is waiting for.
     pub(super) fn peers(&self) -> impl Iterator<Item = Peer> {
         let is_awaited = |request: &RemoteRequest| {
             !matches!(
@@ -161,17 +161,17 @@ impl RemoteRequests {
 }
 
 impl ShardHost {
-    /// The way to a peer is lost: what it was asked may have been done or not.
+    /// Abandons the requests to a peer whose link was lost. Their outcome is unknown.
     pub(crate) fn give_up_peer(&mut self, now: Mono, peer: Peer, effects: &mut Effects<Mail>) {
         self.give_up_where(now, |to, _| to == peer, effects);
     }
 
-    /// Nobody here waits for groups any more.
+    /// Abandons all outstanding group requests.
     pub(crate) fn give_up_group_requests(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         self.give_up_where(now, |_, request| matches!(request, RemoteRequest::Group(_)), effects);
     }
 
-    /// Nor for transactions.
+    /// Abandons all outstanding transaction requests.
     pub(crate) fn give_up_transaction_requests(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         self.give_up_where(now, |_, request| matches!(request, RemoteRequest::Transaction(_)), effects);
     }
@@ -188,7 +188,7 @@ impl ShardHost {
         }
     }
 
-    /// Ends what was to be answered by then.
+    /// Abandons the requests that are due by `latest`.
     pub(super) fn give_up_late(&mut self, now: Mono, latest: Mono, effects: &mut Effects<Mail>) {
         let late = self.state.cluster.as_mut().map(|cluster| cluster.remote.take_late(latest));
         for (number, request) in late.into_iter().flatten() {
@@ -196,7 +196,7 @@ impl ShardHost {
         }
     }
 
-    /// No answer comes: whoever waits is told so, and asks again or elsewhere.
+    /// Fails a request that will get no response, so that its requester retries, possibly elsewhere.
     fn give_up_request(
         &mut self,
         now: Mono,

@@ -1,8 +1,8 @@
-//! A data directory that its cluster has gone on without, and on which a node is started all the same: nothing of it is served, and nobody
-//! follows or elects anybody with it. What people want of it they can still take from there.
+//! Handles a node that is started on a data directory which its cluster has continued without. Nothing in it is served, and it takes no
+//! part in replication or elections. Operators can still salvage data from it.
 //!
-//! Shard 0 finds that out by the metadata. The copies of records, on any shard, may hear their leaders before: until it is known, they give
-//! up nothing for them.
+//! Shard 0 detects this from the metadata. Data replicas on any shard may hear from their leaders earlier; until the outcome is known, they
+//! discard no records for them.
 
 use ringmain_metadata::catalog::Catalog;
 use ringmain_shard::partition::Partition;
@@ -15,20 +15,20 @@ use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::metadata::post::MetadataPost;
 
-/// What people are told.
+/// The message for operators.
 const GIVEN_UP: &str = "the cluster has gone on without the data directory of this node, as after `cluster recover`, so nothing \
                         of it is served; stop this node, move that directory away, and start the node with an empty one";
 
 impl ShardHost {
-    /// The same as people are told.
+    /// Describes for operators why the cluster has continued without this node's data, if it has.
     pub(super) fn given_up_problem(&self) -> Option<String> {
         self.set_back_problem()
             .or_else(|| self.state.dismissed_problem())
             .or_else(|| self.state.is_given_up().then(|| GIVEN_UP.to_owned()))
     }
 
-    /// On shard 0: gives up what this node has if the controller's log lacks changes that were committed, and so are applied here. Says
-    /// whether it does.
+    /// On shard 0: abandons this node's data if the controller's log lacks changes that were committed, and so are applied here. Returns
+    /// whether it did.
     pub(super) fn gives_up_for(&mut self, message: &Message) -> bool {
         let parts = message.partition == PartitionId::METADATA
             && self
@@ -46,9 +46,9 @@ impl ShardHost {
         parts
     }
 
-    /// Nobody is answered from what this shard has. It stays on the disk.
+    /// Stops serving this shard's replicas. Their data stays on the disk.
     pub(crate) fn give_up_copies(&mut self) {
-        // What the copies have learnt of leaders would else be told behind this.
+        // Otherwise the leader changes that the replicas have learned of would be published after this.
         self.poll_leaders();
         let Some(cluster) = &mut self.state.cluster else { return };
         cluster.is_given_up = true;
@@ -65,13 +65,13 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// Whether the cluster has gone on without what this node has.
+    /// Whether the cluster has continued without this node's data.
     pub(crate) fn is_given_up(&self) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| cluster.is_given_up)
     }
 
-    /// Whether a copy of records passes over what its leader says, because it would lose some for that, and this node has not heard yet
-    /// whether its cluster has gone on without it. When that is known, its leader is asked to say it again.
+    /// Whether a data replica ignores a leader's message because it would lose records, and this node does not know yet whether its cluster
+    /// has continued without it. Once that is known, the leader is asked to resend.
     pub(super) fn holds_back(&mut self, message: &Message) -> bool {
         let Some(Cluster { held_back: Some(held_back), replicas, .. }) = &mut self.cluster else {
             return false;
@@ -80,7 +80,7 @@ impl ShardState {
         if id == PartitionId::METADATA || !matches!(message.body, Body::Append(_) | Body::Restart(_)) {
             return false;
         }
-        // To what comes behind that, it would say that it lacks what is before, and be sent all of it again at once.
+        // Also ignore the later messages: the replica would report the gap, and be sent everything again immediately.
         let is_held = held_back.contains_key(&id) || replicas.would_lose_records(message, &self.store);
         if is_held {
             held_back.insert(id, message.from.node);

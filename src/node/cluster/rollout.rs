@@ -1,7 +1,7 @@
-//! Whether any one node may be stopped now, which is what `/readyz?in_sync=true` answers.
+//! Determines whether any one node may be stopped now, which is what `/readyz?in_sync=true` reports.
 //!
-//! A shard knows only the partitions that it has replicas of. So once a second each reports to the first shard of every other node
-//! whether all of them are in sync. A node counts as in sync only while all its shards have said so lately.
+//! A shard knows only the partitions that it has replicas of. So once a second, each reports to the first shard of every other node whether
+//! all of them are in sync. A node counts as in sync only while all its shards have recently reported that.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -16,15 +16,15 @@ use ringmain_wire::peer::SyncReport;
 use crate::host::ShardHost;
 use crate::peer::{Kind, Peer, PeerFrame, encode};
 
-/// A report counts for so long: one may be late, not two.
+/// How long a report is valid: long enough for one late report, but not two.
 const VALID_FOR: Duration = Duration::from_millis(2_500);
 
-/// On shard 0: the shards of other nodes whose last report was good, and when it came.
+/// On shard 0: the shards of other nodes whose last report was positive, and when it arrived.
 #[derive(Debug, Default)]
 pub(super) struct SyncReports(BTreeMap<Peer, Mono>);
 
 impl SyncReports {
-    /// A shard of another node reports.
+    /// Handles a report from a shard of another node.
     pub(super) fn handle_report(&mut self, now: Mono, from: Peer, frame: &PeerFrame<'_>) {
         self.0.retain(|peer, at| *peer != from && now.since(*at) < VALID_FOR);
         if let Ok(SyncReport { is_in_sync: true }) = frame::decode(frame.body) {
@@ -32,7 +32,7 @@ impl SyncReports {
         }
     }
 
-    /// A node has connected anew, perhaps with an empty disk. What any leader has reported was about its former process.
+    /// Discards all reports because a node has reconnected, perhaps with an empty disk. They were about its previous process.
     pub(super) fn handle_connected(&mut self) {
         self.0.clear();
     }
@@ -49,17 +49,17 @@ pub(super) fn send_report(host: &mut ShardHost) {
     let Some(links) = &mut host.state.links else { return };
     for peer in links.connected() {
         if peer.shard == ShardId(0) && links.version(peer.node) >= Kind::SyncReport.since() {
-            // A report that is lost counts as a bad one.
+            // A lost report counts as a negative one.
             let _ = links.send(peer, encode(Kind::SyncReport, &report, []));
         }
     }
 }
 
-/// The counters that name the nodes which a rollout has to wait for: this one if this shard is not in sync, and on shard 0 the others.
+/// Returns a counter for each node that a rollout must wait for: this one if this shard is not in sync, and on shard 0 the others.
 pub(crate) fn counters(host: &ShardHost) -> Vec<Counter> {
     let counter = |node| Counter { name: format!("{ROLLOUT_PREFIX}{node}"), value: 1 };
     let Some((cluster, links)) = host.state.cluster.as_ref().zip(host.state.links.as_ref()) else {
-        // A node that runs alone while a cluster looks for it is missing from that cluster.
+        // A node that runs alone while a cluster expects it is missing from that cluster.
         return host
             .state
             .growth
@@ -69,7 +69,7 @@ pub(crate) fn counters(host: &ShardHost) -> Vec<Counter> {
             .collect();
     };
     let others = links.status().filter(|status| {
-        // An older release sends no reports. Its replicas are judged by the leaders and followers that do.
+        // An older release sends no reports. Its replicas are covered by the leaders and followers that do.
         let has_reported = links.version(status.node) < Kind::SyncReport.since()
             || cluster.watch.reports.is_in_sync(cluster.now, status.node, status.shards);
         host.state.identity.shard == ShardId(0)
@@ -81,7 +81,7 @@ pub(crate) fn counters(host: &ShardHost) -> Vec<Counter> {
     nodes.map(counter).collect()
 }
 
-/// Whether this shard can take records, its replicas have caught up and vote, and so do those of the partitions that it leads.
+/// Whether this shard can accept records, its replicas have caught up and vote, and so do those of the partitions that it leads.
 fn is_in_sync(host: &ShardHost) -> bool {
     host.life.is_serving()
         && !host.state.is_given_up()

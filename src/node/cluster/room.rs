@@ -1,5 +1,5 @@
-//! What producers are told where disks have no room for their records: which ones, because another node may be to blame than the one that
-//! answers.
+//! Builds the errors for producers when disks are full. They name the disks, since the full one may be on another node than the one that
+//! responds.
 
 use std::collections::BTreeSet;
 
@@ -12,19 +12,19 @@ use crate::data::PartError;
 use crate::host::components::ShardState;
 
 impl ShardState {
-    /// Why a batch that waits for copies on other nodes would wait for their disks. Nothing of it is stored then.
+    /// Returns an error if a batch that needs replicas on other nodes would have to wait for their disks. Nothing is stored in that case.
     pub(crate) fn refuse_where_stuck(&self, partition: PartitionId) -> Option<PartError> {
         let is_stuck = self.cluster.as_ref().is_some_and(|cluster| cluster.replicas.is_stuck(partition));
         is_stuck.then(|| self.refuse_without_room())
     }
 
-    /// Why a batch is refused for which the disk has no room.
+    /// Returns the error for a batch that is rejected because of a full disk.
     pub(crate) fn refuse_without_room(&self) -> PartError {
         let full = self.full_disks();
         PartError::because(Reason::DiskFull, format!("{full}: records are refused until there is room"))
     }
 
-    /// Why whoever waited for a batch is told that its time is over.
+    /// Returns the error for a batch whose acknowledgement has timed out.
     pub(crate) fn why_timed_out(&self) -> PartError {
         let is_stuck = self.cluster.as_ref().is_some_and(|cluster| cluster.replicas.has_stuck());
         let unless = if self.store.is_log_held_up() {
@@ -40,7 +40,7 @@ impl ShardState {
         PartError::because(Reason::TimedOut, message)
     }
 
-    /// The disks without room, as far as this shard knows.
+    /// Describes the full disks that this shard knows of.
     fn full_disks(&self) -> String {
         let here = self.store.lacks_disk_room().then_some(self.identity.node);
         let others = self.cluster.iter().flat_map(|cluster| cluster.replicas.full_disks());

@@ -1,14 +1,14 @@
-//! A node on an older copy of its data directory, because its VM was rolled back or a backup restored: it lacks what it has acknowledged
-//! and how it has voted, and would help to lose that on all nodes. So nothing of it is served, as of one that was
-//! [given up](super::returned).
+//! Detects a node that runs on an older copy of its data directory, after a VM rollback or a restored backup. Such a node lacks records
+//! that it acknowledged and votes that it cast, and could cause their loss on all nodes. So nothing in the directory is served, as for one
+//! that was [abandoned](super::returned).
 //!
-//! Every node tells the others all the time how far the logs of its disk have come, and they remember it. To each new connection they say
-//! that first, and tell each other as well, so that one that was away knows it again. The node compares: a later start than its own,
-//! another start with the same number, or a log that had come further than it ends here can only have been on a newer copy. What is
-//! compared is durable, so a crash or a power cut takes nothing of it back.
+//! Every node continuously reports the progress of its disk's logs to the others, which remember it. They send what they remember first on
+//! each new connection, and also share it with each other, so that a node that was down learns it again. The node compares: a later run
+//! than its own, another run with the same generation, or a log that had advanced beyond its local end can only come from a newer copy.
+//! Only durable state is compared, so a crash or power failure does not undo it.
 //!
-//! No vote and no acknowledgement leaves for a node that has not had its say. A node that has just started tells nobody any before all that
-//! are there have spoken: one of them may have started since, and remember nothing.
+//! No vote or acknowledgement is sent to a node that has not reported what it remembers. A node that has just started sends none until all
+//! reachable nodes have reported, since one of them may have restarted and remember nothing.
 
 use core::cmp::Ordering;
 use core::time::Duration;
@@ -27,15 +27,15 @@ use crate::host::components::ShardState;
 use crate::metadata::post::MetadataPost;
 use crate::peer::{Introduction, Kind, Links, Loss, Peer, PeerFrame, encode};
 
-/// So long a start waits for what others remember; a host without power never says anything.
+/// How long a starting node waits for what others remember; a host without power never responds.
 const SAID_WITHIN: Duration = Duration::from_millis(500);
 
-/// What a data directory knows about its earlier starts.
+/// The recorded history of a data directory's earlier starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StartHistory {
     /// The random id of each start.
     pub ids: Vec<(Generation, u64)>,
-    /// Where their logs end.
+    /// The ends of their logs.
     pub log_ends: Vec<LogExtent>,
 }
 
@@ -45,7 +45,7 @@ impl From<Vec<LogExtent>> for StartHistory {
     }
 }
 
-/// What one shard knows of its own disk, and who has spoken of it.
+/// What one shard knows about its own disk, and which nodes have reported on it.
 #[derive(Debug)]
 pub(crate) struct Past {
     node: NodeId,
@@ -55,7 +55,7 @@ pub(crate) struct Past {
     shard: ShardId,
     pub(crate) history: StartHistory,
     heard: BTreeSet<NodeId>,
-    /// Nodes that are not there.
+    /// Unreachable nodes.
     away: BTreeSet<NodeId>,
     begun: Option<Mono>,
     has_begun: bool,
@@ -63,7 +63,7 @@ pub(crate) struct Past {
 }
 
 impl Past {
-    /// Of a shard that says `this` of itself, in a start that no other one is taken for.
+    /// Creates the state for the shard described by `this`, in the run with the unique ID `start`.
     pub(super) fn new(this: &Introduction, start: u64) -> Self {
         Self {
             node: this.node,
@@ -80,20 +80,20 @@ impl Past {
         }
     }
 
-    /// A node cannot be reached.
+    /// Records that a node is unreachable.
     pub(super) fn handle_lost(&mut self, node: NodeId, loss: Loss) {
         if loss != Loss::Closed {
             self.away.insert(node);
         }
     }
 
-    /// Whether copies here may say something to a node.
+    /// Whether local replicas may send messages to a node, which must first have reported what it remembers.
     pub(super) fn has_heard(&self, node: NodeId, links: &Links) -> bool {
-        // One of an older version has nothing to say.
+        // An older version reports nothing.
         self.heard.contains(&node) || (1..DISK_PROGRESS_VERSION).contains(&links.version(node))
     }
 
-    /// Whether they may say anything at all.
+    /// Whether local replicas may send any messages yet.
     pub(super) fn may_begin(&mut self, now: Mono, links: &Links) -> bool {
         if !self.has_begun {
             let begun = *self.begun.get_or_insert(now);
@@ -103,7 +103,8 @@ impl Past {
         self.has_begun
     }
 
-    /// Another node remembers this of the disk, and the log of this shard is durable up to `durable`. Whether it was a newer copy.
+    /// Handles what another node remembers of this disk, given that this shard's log is durable up to `durable`. Returns whether it
+    /// remembers a newer copy.
     fn handle_remembered(&mut self, node: NodeId, remembered: &DiskProgress, durable: u64) -> bool {
         self.heard.insert(node);
         remembered.disk == self.disk && remembered.generation > 0 && self.is_older_than(remembered, durable)
@@ -117,7 +118,7 @@ impl Past {
                 .log_ends
                 .iter()
                 .any(|end| (end.generation, end.log.0) == (generation, shard.get()) && end.last.0 < last),
-            // A host that goes on from a picture of its memory takes this very start back.
+            // A host that resumes from a memory snapshot rolls back the current run.
             _ => shard == self.shard && durable < last,
         };
         remembered.is_set_back
@@ -133,14 +134,15 @@ impl Past {
     }
 }
 
-/// What a node remembers of the disks of others, on shard 0.
+/// On shard 0: what this node remembers about the disks of other nodes.
 #[derive(Debug, Default)]
 pub(super) struct Memory {
     disks: BTreeMap<NodeId, DiskProgress>,
 }
 
 impl Memory {
-    /// A node tells what it remembers of a third one's disk. Of one that has another by now it may not have heard.
+    /// Merges what a node remembers about a third node's disk. It is ignored for a different disk, since the reporter may have missed a
+    /// replacement.
     fn handle_hearsay(&mut self, told: DiskProgress) {
         let known = self.disks.get(&told.node);
         if told.generation > 0 && known.is_none_or(|known| known.disk == told.disk) {
@@ -148,7 +150,7 @@ impl Memory {
         }
     }
 
-    /// A shard of another node says how far its log has come. Until a node has heard what is remembered, it says nothing.
+    /// Records the log progress of another node's shard. A node reports none until it has received what is remembered about it.
     fn handle_reached(&mut self, reached: DiskProgress) {
         let node = reached.node;
         let Some(known) = self.disks.get_mut(&node).filter(|known| known.disk == reached.disk) else {
@@ -156,7 +158,7 @@ impl Memory {
             return;
         };
         if reached.is_set_back || known.is_set_back {
-            // For good: further starts on that copy do not make it newer.
+            // This is permanent: further runs on that copy do not make it newer.
             known.is_set_back = true;
         } else if (known.generation, known.start) == (reached.generation, reached.start) {
             for (shard, last) in reached.logs {
@@ -177,7 +179,7 @@ impl ShardHost {
         self.state.cluster.as_ref().is_some_and(|cluster| cluster.past.is_set_back)
     }
 
-    /// What people are told if this node was started on an older copy of its data directory.
+    /// Returns the message for operators if this node was started on an older copy of its data directory.
     pub(super) fn set_back_problem(&self) -> Option<String> {
         self.is_on_older_copy().then(|| {
             let directory = self.kafka.data_dir.as_str();
@@ -188,7 +190,7 @@ impl ShardHost {
         })
     }
 
-    /// Another node says what it remembers of this one's disk, or of a third one's.
+    /// Handles what another node remembers about this node's disk, or about a third node's.
     pub(super) fn handle_remembered(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(remembered) = frame::decode::<DiskProgress>(frame.body) else { return };
         let durable = self.state.store.durable_upto().0;
@@ -205,7 +207,7 @@ impl ShardHost {
         }
     }
 
-    /// This shard has found out that the node is on an older copy.
+    /// Handles this shard's discovery that the node runs on an older copy, and notifies the other shards.
     fn note_older_copy(&mut self) {
         for shard in (0..self.state.identity.shards).map(ShardId) {
             if shard != self.state.identity.shard {
@@ -215,7 +217,7 @@ impl ShardHost {
         self.refuse_older_copy();
     }
 
-    /// Nothing of this shard's disk is served any more.
+    /// Stops serving this shard's data.
     pub(crate) fn refuse_older_copy(&mut self) {
         let Some(cluster) = self.state.cluster.as_mut().filter(|cluster| !cluster.past.is_set_back) else {
             return;
@@ -231,7 +233,7 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// On shard 0: says to a shard of another node how far the disk of that had come, ahead of everything else.
+    /// On shard 0: sends a shard of another node the remembered progress of its disk, ahead of all other frames.
     pub(super) fn tell_remembered(&mut self, peer: Peer) {
         let (Some(cluster), Some(links)) = (&self.cluster, &mut self.links) else { return };
         if let Some(memory) = &cluster.memory
@@ -242,13 +244,13 @@ impl ShardState {
             let others =
                 memory.disks.values().filter(|disk| disk.node != peer.node && peer.shard == ShardId(0));
             for remembered in [its_own].into_iter().chain(others) {
-                // Said again with the next connection, if this one is lost.
+                // If this connection is lost, the next one resends it.
                 let _ = links.send(peer, encode(Kind::Remembered, remembered, []));
             }
         }
     }
 
-    /// On shard 0: a shard of another node says how far it has come.
+    /// On shard 0: handles the progress report of another node's shard.
     pub(super) fn handle_reached(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         if let Ok(reached) = frame::decode::<DiskProgress>(frame.body)
             && let Some(memory) = self.cluster.as_mut().and_then(|cluster| cluster.memory.as_mut())
@@ -257,14 +259,14 @@ impl ShardState {
         }
     }
 
-    /// Says to shard 0 of each other node how far this shard's log has come.
+    /// Reports this shard's log progress to shard 0 of each other node.
     pub(super) fn tell_reached(&mut self) {
         let durable = self.store.durable_upto().0;
         let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };
         let past = &cluster.past;
         let firsts = links.connected().into_iter().filter(|peer| peer.shard == ShardId(0));
         for peer in firsts.filter(|peer| past.heard.contains(&peer.node)).collect::<Vec<_>>() {
-            // Said again with the next heartbeat.
+            // If this is lost, the next heartbeat resends it.
             let _ = links.send(peer, encode(Kind::Reached, &past.progress(durable), []));
         }
     }

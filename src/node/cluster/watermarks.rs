@@ -1,5 +1,5 @@
-//! How far copies on this node are committed, as soon as somebody waits for their next record. A leader tells its followers that with the
-//! next append, or when it looks around, which is late for who reads here.
+//! Queries leaders for the high watermark as soon as a fetch waits for a local follower's next record. A leader otherwise sends it only
+//! with the next append or periodic check, which is late for local readers.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -13,32 +13,33 @@ use crate::data::FetchedPart;
 use crate::host::components::ShardState;
 use crate::peer::{Kind, encode};
 
-/// How long a leader waits for more before it says that there is none.
+/// How long a leader waits for progress before it responds that there is none.
 const WAIT_MS: u32 = 5_000;
-/// A fetch that begins to wait so long after a question asks anew: that one may be over before the fetch is.
+/// A fetch that begins to wait this long after a query sends a new one, because the old one may end before the fetch does.
 const RENEWED_AFTER: Duration = Duration::from_secs(4);
-/// What is older is never answered.
+/// The timeout of a query.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
 
-/// What this shard has asked leaders last about each partition, with the number of the request. The answer may be there already: it is
-/// remembered until the request is too old.
+/// This shard's last query for each partition, with its request number. A query is remembered until it times out, even after its response
+/// has arrived.
 #[derive(Debug, Default)]
 pub(crate) struct Watermarks {
     asked: BTreeMap<PartitionId, (u64, Question)>,
 }
 
-/// Whether more of a partition is committed than this copy knows.
+/// A query for whether more of a partition is committed than this replica knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Question {
-    /// In which the leader leads.
+    /// The leader's epoch.
     epoch: LeaderEpoch,
-    /// Records below are known to be committed.
+    /// Records below this offset are known to be committed.
     offset: Offset,
     asked_at: Mono,
 }
 
 impl Watermarks {
-    /// Whether the same was asked lately. If it is answered already, this copy lacks the records, and would learn no more.
+    /// Whether the same query was sent recently. If it already has a response, this replica lacks the records, and repeating it would not
+    /// help.
     fn has_asked(&self, partition: PartitionId, question: &Question) -> bool {
         self.asked.get(&partition).is_some_and(|(_, last)| {
             (last.epoch, last.offset) == (question.epoch, question.offset)
@@ -46,7 +47,7 @@ impl Watermarks {
         })
     }
 
-    /// That request is over.
+    /// Forgets a query that has ended.
     pub(super) fn forget(&mut self, partition: PartitionId, request: u64) {
         if self.asked.get(&partition).is_some_and(|(last, _)| *last == request) {
             self.asked.remove(&partition);
@@ -55,7 +56,7 @@ impl Watermarks {
 }
 
 impl ShardState {
-    /// A share of a fetch waits there. Where a copy here follows another one, the leader is asked to say when more is committed.
+    /// For each partition that a sub-fetch waits on and that has a local follower, asks the leader to report when more is committed.
     pub(crate) fn ask_for_watermarks(&mut self, places: &[(PartitionId, Offset)]) {
         for &(partition, _) in places {
             let Some(cluster) = &self.cluster else { return };
@@ -71,7 +72,7 @@ impl ShardState {
             let request = cluster.remote.next_number();
             let (bytes_max, leader_epoch, wait_ms) = (0, epoch, WAIT_MS);
             let body = ReadOn { request, partition, offset, bytes_max, leader_epoch, wait_ms };
-            // One that cannot be asked now tells its followers all the same, later.
+            // A leader that cannot be queried now still notifies its followers later.
             if links.send(leader, encode(Kind::Read, &body, [])).is_ok() {
                 if let Some((last, _)) = cluster.watermarks.asked.insert(partition, (request, question)) {
                     cluster.remote.answer(last, |_| true);
@@ -82,7 +83,7 @@ impl ShardState {
         }
     }
 
-    /// A leader has answered. False where it was asked for records, or something newer since.
+    /// Handles a leader's response. Returns false if the request was for records, or has been superseded.
     pub(super) fn handle_watermark(&mut self, request: u64, told: &FetchedPart) -> bool {
         let Some(cluster) = &mut self.cluster else { return false };
         let Some(&RemoteRequest::Watermark(partition)) = cluster.remote.get(request) else { return false };
@@ -91,7 +92,7 @@ impl ShardState {
         if told.error.is_none() && told.high_watermark > offset {
             cluster.replicas.handle_committed(partition, epoch, told.high_watermark, &mut self.store);
         } else if cluster.now >= asked_at + RENEWED_AFTER && self.store.is_watched(partition) {
-            // Nothing has come for so long, and some fetches wait longer.
+            // Nothing was committed for the whole wait, and some fetches are still waiting.
             self.ask_for_watermarks(&[(partition, offset)]);
         }
         true

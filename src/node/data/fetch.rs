@@ -1,8 +1,8 @@
-//! Fetch: each shard that owns partitions reads its share, at once or when there is enough; the client's shard gathers.
+//! Serves fetches. Each shard that owns requested partitions runs a sub-fetch, immediately or once it has enough data, and the client's
+//! shard gathers the results.
 //!
-//! A connection has one fetch at a time, begun only when its socket has taken everything before, so what a fetch holds is
-//! bounded by one answer a connection, and a socket that nobody reads holds no more than that. What all of them hold is
-//! bounded by what a shard lends (`lending`).
+//! A connection has one fetch at a time, which starts only when all earlier responses have been sent. Fetch memory is therefore bounded by
+//! one response per connection, even if the client never reads. The total is bounded by each shard's limit on borrowed memory (`lending`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -33,22 +33,22 @@ use crate::host::requester::Requester;
 use crate::host::requests::{Asker, FetchGather, FetchedParts, LocalFetch, Waiting, ticket};
 use crate::native::permissions::refuse_records;
 
-/// Longest wait of a fetch.
+/// The longest that a fetch waits.
 const WAIT_AT_MOST: Duration = Duration::from_secs(60);
-/// Partitions of which one share reads segments; the others have their turn when they stand further to the front.
+/// Maximum number of partitions for which one sub-fetch reads segments; the others are read once they move up in the order.
 const SEGMENT_READS_MAX: usize = 4;
-/// For every so many bytes that a share may be given it reads segments of one partition: each gives a batch at least.
+/// A sub-fetch reads segments of one partition per this many bytes of allowance, because each read returns at least one batch.
 const SEGMENT_READ_BYTES: usize = 256 * 1024;
-/// What a share may give at the least where its client takes as much: others may have nothing.
+/// The minimum size limit of a sub-fetch, if the client accepts that much, because the other sub-fetches may return nothing.
 const SHARE_BYTES_MIN: usize = 32 * 1024;
 
 impl ShardHost {
-    /// Whether a fetch can begin on a connection. Not before everything else is out; then it is resumed.
+    /// Whether a fetch can start on a connection. It cannot until all earlier responses are sent, at which point the connection is resumed.
     pub(crate) fn may_fetch(&self, id: ConnectionId) -> bool {
         self.clients.connections.get(&id).is_none_or(Connection::is_idle)
     }
 
-    /// Reads partitions, at most [`PARTS_MAX`](crate::host::requests::PARTS_MAX), wherever they are. Only for connections
+    /// Fetches from at most [`PARTS_MAX`](crate::host::requests::PARTS_MAX) partitions, on whichever shards own them. Only for connections
     /// that [may fetch](Self::may_fetch).
     pub(crate) fn fetch(
         &mut self,
@@ -80,14 +80,14 @@ impl ShardHost {
             self.answer_fetched(reply, parts);
             return Flow::Next;
         }
-        // An error is told at once.
+        // Errors are reported without waiting.
         let wait_max = if has_refused { Duration::ZERO } else { request.wait_max.min(WAIT_AT_MOST) };
         let deadline = now + wait_max;
         let bytes_max = request.bytes_max.min(connection.records_bytes_max());
-        // Who wants nothing but the one batch that is always given waits for it nevertheless.
+        // A client that only wants the one guaranteed batch still waits for it.
         let bytes_min = request.bytes_min.min(bytes_max.max(1));
         let shards = shares.len();
-        // A single byte is enough wherever it is.
+        // No tally is needed if a single byte on any shard is enough.
         let tally = (shards > 1 && bytes_min > 1).then(|| Tally::new(bytes_min, shards));
         let step_bytes = tally.as_ref().map(Tally::step_bytes);
         let number = self.requests.insert(Waiting::Fetch(FetchGather {
@@ -97,11 +97,11 @@ impl ShardHost {
             cancelled: false,
             tally,
             giving: 0,
-            // What its client takes: a share may give a large batch where it is given little at once.
+            // The client's own limit: a sub-fetch may return a large batch even if the connection's limit is small.
             bytes_max: request.bytes_max,
         }));
         connection.set_fetch(Some(number));
-        // Those that had something the last time share what there is room for. If others have something now, that is left out.
+        // Divide the limit among as many shards as had records last time. If more have records now, the excess is dropped.
         let giving = connection.fetch_order.giving_shards.map_or(shards, |giving| giving.min(shards));
         let bytes_max = (bytes_max / giving).max(bytes_min).max(SHARE_BYTES_MIN).min(bytes_max);
         let own = shares.remove(&self.state.identity.shard);
@@ -110,7 +110,7 @@ impl ShardHost {
             let ask = FetchPost::Ask { request: number, parts, bytes_min, bytes_max, step_bytes, deadline };
             self.peers.fetch_post.push(shard, ask);
         }
-        // Last: served at once, it may call the others off, and that must not overtake what it calls off.
+        // Run the local sub-fetch last: if served immediately it may cancel the others, and a cancellation must not overtake its request.
         if let Some(parts) = own {
             let here = LocalFetch {
                 asker: Asker::Shard(self.state.identity.shard, number),
@@ -125,7 +125,7 @@ impl ShardHost {
         Flow::Next
     }
 
-    /// This shard's share of a fetch: served now, or when there is enough.
+    /// Runs this shard's sub-fetch: serves it now, or waits until there is enough data.
     pub(crate) fn fetch_here(&mut self, now: Mono, here: LocalFetch, effects: &mut Effects<Mail>) {
         let bytes = self.state.bytes_there(&here);
         if bytes >= here.bytes_min || here.deadline <= now || !self.life.is_serving() {
@@ -144,7 +144,7 @@ impl ShardHost {
         self.tell_bytes(number, bytes, effects);
     }
 
-    /// A partition that a share waits on has moved.
+    /// Rechecks a waiting sub-fetch after one of its partitions has advanced.
     pub(crate) fn retry_fetch_here(&mut self, number: RequestNumber, effects: &mut Effects<Mail>) {
         let Some(Waiting::LocalFetch(here)) = self.requests.get_mut(number) else { return };
         let places: Vec<_> = here.places().collect();
@@ -158,12 +158,12 @@ impl ShardHost {
             let wants_next = here.bytes_min <= 1;
             self.requests.put_back(number, Waiting::LocalFetch(here));
             self.state.wait_for_distant(&places, number);
-            // Who waits for many records would have a leader asked after each of them.
+            // For a fetch that waits for many records, this would query the leader after every record.
             if wants_next {
                 self.state.ask_for_watermarks(&places);
             }
             for (partition, _) in places {
-                // The one that moved has forgotten its watchers; the others must not be told twice.
+                // The partition that advanced has dropped its watchers; the others must not register this one twice.
                 self.state.store.unwatch(partition, ticket(number, 0));
                 self.state.store.watch(partition, ticket(number, 0));
             }
@@ -171,7 +171,7 @@ impl ShardHost {
         }
     }
 
-    /// A share that waits has `bytes`. Others may have the rest of what its client waits for.
+    /// Reports that a waiting sub-fetch has `bytes` available, since other sub-fetches may have the rest of the client's minimum.
     fn tell_bytes(&mut self, number: RequestNumber, bytes: usize, effects: &mut Effects<Mail>) {
         let Some(Waiting::LocalFetch(here)) = self.requests.get_mut(number) else { return };
         let Asker::Shard(shard, request) = here.asker else { return };
@@ -185,7 +185,7 @@ impl ShardHost {
         }
     }
 
-    /// A share has so many bytes, and waits on.
+    /// Handles the progress report of a sub-fetch that is still waiting.
     pub(crate) fn handle_share_bytes(
         &mut self,
         from: ShardId,
@@ -203,13 +203,13 @@ impl ShardHost {
                 for &shard in gather.shards.iter().filter(|&&shard| shard != here) {
                     self.peers.fetch_post.push(shard, FetchPost::Step { request: number, step_bytes });
                 }
-                // Last: what it tells may make the steps finer still.
+                // Update the local sub-fetch last: its report may reduce the step again.
                 self.set_fetch_step(here, number, step_bytes, effects);
             }
         }
     }
 
-    /// A share is to tell in finer steps what it has.
+    /// Reduces the step in which a sub-fetch reports its available bytes.
     pub(crate) fn set_fetch_step(
         &mut self,
         shard: ShardId,
@@ -218,7 +218,7 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         let Some(number) = self.requests.fetch_here_of(shard, request) else { return };
-        // One that reads from segments answers soon.
+        // A sub-fetch that is reading segments responds soon anyway.
         let Some(Waiting::LocalFetch(here)) = self.requests.get_mut(number) else { return };
         if let Some(telling) = &mut here.telling {
             telling.set_step(step_bytes);
@@ -229,7 +229,7 @@ impl ShardHost {
         }
     }
 
-    /// A share has waited long enough.
+    /// Serves a sub-fetch whose deadline has passed.
     pub(crate) fn finish_fetch_here(&mut self, number: RequestNumber, effects: &mut Effects<Mail>) {
         if let Some(Waiting::LocalFetch(here)) = self.requests.remove(number) {
             self.end_wait(number, &here);
@@ -237,7 +237,7 @@ impl ShardHost {
         }
     }
 
-    /// A share is no longer waited for: it is served with what there is, and with nothing if that is memory.
+    /// Cancels the wait of a sub-fetch: it is served with what is available, or with nothing if it would have to wait for memory.
     pub(crate) fn call_off_fetch_here(&mut self, number: RequestNumber, effects: &mut Effects<Mail>) {
         if let Some(Waiting::FetchReading(reading)) = self.requests.get_mut(number) {
             return reading.here.call_off();
@@ -260,7 +260,7 @@ impl ShardHost {
         }
     }
 
-    /// Another shard wants its answer now.
+    /// Handles the gathering shard's request to respond immediately.
     pub(crate) fn cancel_fetch_here(
         &mut self,
         shard: ShardId,
@@ -272,7 +272,7 @@ impl ShardHost {
         }
     }
 
-    /// A share has arrived at the shard that gathers.
+    /// Handles the result of a sub-fetch on the gathering shard.
     pub(crate) fn handle_fetched(
         &mut self,
         from: ShardId,
@@ -282,7 +282,7 @@ impl ShardHost {
     ) {
         let foreign = from != self.state.identity.shard;
         if foreign && fetched.iter().all(|(.., batches)| batches.is_empty()) {
-            // Nothing has to go back, so the request is over now.
+            // No memory has to be returned, so the request is complete now.
             self.peers.handle_over(from, Asking::Fetch);
         }
         let Some(Waiting::Fetch(gather)) = self.requests.get_mut(number) else {
@@ -306,7 +306,7 @@ impl ShardHost {
         }
     }
 
-    /// Calls in the missing shares of a fetch as they are.
+    /// Tells the outstanding sub-fetches to respond with what they have.
     pub(crate) fn hurry_fetch(&mut self, number: RequestNumber, effects: &mut Effects<Mail>) {
         if let Some(Waiting::Fetch(gather)) = self.requests.get_mut(number)
             && !gather.cancelled
@@ -317,7 +317,7 @@ impl ShardHost {
         }
     }
 
-    /// The client of a fetch is gone.
+    /// Abandons a fetch whose client has disconnected.
     pub(crate) fn give_up_fetch(&mut self, number: RequestNumber, effects: &mut Effects<Mail>) {
         if let Some(Waiting::Fetch(gather)) = self.requests.remove(number) {
             let held = gather.parts.into_iter().flat_map(|(_, segments)| segments);
@@ -363,12 +363,12 @@ impl ShardHost {
         }
     }
 
-    /// Reads a share and hands it to the shard that gathers; first out of segments what lies only there. Waits if too
-    /// much of this shard's memory is out.
+    /// Reads a sub-fetch and passes it to the gathering shard, first reading from segments what is not in memory. Waits if too much of this
+    /// shard's memory is borrowed.
     fn serve_fetch(&mut self, here: LocalFetch, effects: &mut Effects<Mail>) {
         match self.data.lending.allowance() {
             Allowance::Bytes(bytes) => self.serve_within(here, bytes, effects),
-            // Where nothing is to be given nothing is waited for, and who stops must not wait for clients that do not read.
+            // An empty result needs no memory, and a stopping shard must not wait for clients that do not read.
             Allowance::Wait if !self.life.is_serving() || !self.state.has_records(&here) => {
                 self.serve_without_waiting(here, effects);
             }
@@ -379,7 +379,7 @@ impl ShardHost {
         }
     }
 
-    /// Serves the shares of fetches that waited for memory, as far as it has come back. Whether there was one.
+    /// Serves the sub-fetches that were waiting for memory, as far as it has been returned. Returns whether any was served.
     pub(crate) fn poll_lending(&mut self, effects: &mut Effects<Mail>) -> bool {
         let mut has_served = false;
         while let Some((number, bytes)) = self.data.lending.poll_admitted() {
@@ -394,7 +394,7 @@ impl ShardHost {
 
     fn serve_within(&mut self, mut here: LocalFetch, bytes: usize, effects: &mut Effects<Mail>) {
         here.bytes_max = here.bytes_max.min(bytes);
-        // Another node that wants no bytes only asks what is committed.
+        // Another node that requests no bytes only wants the high watermark.
         let wants_bytes = |part: &FetchPart| part.bytes_max > 0 || matches!(here.asker, Asker::Shard(..));
         let mut in_segments: Vec<usize> = (0..here.parts.len())
             .filter(|&place| {
@@ -406,19 +406,19 @@ impl ShardHost {
             self.hand_over(&here, &BTreeMap::new(), effects);
             return;
         };
-        // The first part with records is given a batch in any case. Those before that one have theirs in memory.
+        // The first part with records always gets one batch. The parts before `first_in_segment` have their records in memory.
         let first_batch = here.parts[..first_in_segment].iter().find_map(|(_, part)| {
             let read = self.state.read_memory(part, 0, part.bytes_max > 0, &mut Vec::new());
             read.ok().filter(|&bytes| bytes > 0)
         });
-        // They come first, so segments get only the room that they leave.
+        // Those parts come first, so segment reads get only the budget that they leave.
         let in_memory = here.parts[..first_in_segment].iter().filter_map(|(_, part)| {
             let bytes_max = here.bytes_max.min(part.bytes_max as usize);
             Some(part.bytes_in(self.state.readable(part).ok()?, bytes_max).min(bytes_max))
         });
         let room = here.bytes_max.saturating_sub(in_memory.sum::<usize>().max(first_batch.unwrap_or(0)));
         if room == 0 && first_batch.is_some() {
-            // Reading a segment gives a batch at least, for which there is no room any more.
+            // A segment read returns at least one batch, for which no budget is left.
             self.hand_over(&here, &BTreeMap::new(), effects);
         } else {
             in_segments.truncate((room / SEGMENT_READ_BYTES).max(1));
@@ -426,7 +426,7 @@ impl ShardHost {
         }
     }
 
-    /// Gathers what was `found` in segments, by place in the share, and what lies in memory, and hands it over.
+    /// Combines what was `found` in segments, by index in the sub-fetch, with the records in memory, and passes the result to the gatherer.
     pub(crate) fn hand_over(
         &mut self,
         here: &LocalFetch,
@@ -472,7 +472,7 @@ impl ShardHost {
             };
             self.trace_fetched(part, &batches);
             if let Asker::Peer(peer, request) = here.asker {
-                // What is sent to another node waits on its connection, which has a bound of its own.
+                // Data for another node is queued on its connection, which has its own limit.
                 self.state.answer_read(peer, request, &fetched_part, batches);
                 continue;
             }
@@ -492,7 +492,8 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// What can be read for a share, in bytes, counted no further than it waits for. An error is told at once, as if it were as much.
+    /// Returns the bytes available to a sub-fetch, counting no further than its minimum. An error counts as the minimum, so that it is
+    /// reported immediately.
     fn bytes_there(&self, here: &LocalFetch) -> usize {
         let mut readable = 0;
         for (_, part) in &here.parts {
@@ -513,7 +514,7 @@ impl ShardState {
         readable
     }
 
-    /// Whether there is something to read for a share.
+    /// Whether a sub-fetch has anything to read.
     fn has_records(&self, here: &LocalFetch) -> bool {
         here.parts.iter().any(|(_, part)| {
             self.distant_bytes(part) != Ok(0)
@@ -521,7 +522,7 @@ impl ShardState {
         })
     }
 
-    /// What lies in memory; nothing of what would have to be read out of a segment.
+    /// Reads the records that are in memory; returns nothing for those that are only in a segment.
     fn read_memory(
         &self,
         part: &FetchPart,
@@ -550,7 +551,7 @@ impl ShardState {
         }
     }
 
-    /// The partition, if the client may read it where it wants to (KIP-320).
+    /// Returns the partition if the client may read it at the requested offset (KIP-320).
     pub(crate) fn readable(&self, part: &FetchPart) -> Result<&Partition, Reason> {
         let id = part.partition;
         self.catalog.topic_of(id).ok_or_else(|| self.why_unknown())?;
@@ -558,14 +559,14 @@ impl ShardState {
             return Err(Reason::NotLeader);
         }
         let partition = self.store.partition(id).ok_or_else(|| self.why_absent(id))?;
-        // Who names an epoch wants to read from its leader.
+        // A client that specifies an epoch wants to read from its leader.
         let is_for_leader = part.from_leader || part.leader_epoch >= LeaderEpoch(0);
         if is_for_leader && !partition.is_led_here() {
             return Err(Reason::NotLeader);
         }
         let is_behind = partition.is_replicated() && part.offset > partition.high_watermark();
         if is_behind && !is_beyond(part, partition) {
-            // Another copy showed it before this one hears that it is committed.
+            // Another replica served these records before this one learned that they are committed.
             return Ok(partition);
         }
         check_epoch(partition, part.leader_epoch)?;
@@ -576,8 +577,8 @@ impl ShardState {
     }
 }
 
-/// Whether nobody can have shown records up to where a client wants to read: the copy here leads, so it has all that was ever
-/// committed. A client that also reads from other copies may come from one that follows a newer leader.
+/// Whether no replica can have served records up to the requested offset, because this replica is the leader and has all that was ever
+/// committed. A client that also reads from followers may come from one that follows a newer leader.
 fn is_beyond(part: &FetchPart, partition: &Partition) -> bool {
     let names_none = part.leader_epoch < LeaderEpoch(0);
     let is_of_epoch = part.leader_epoch == partition.leader_epoch() || names_none;
@@ -585,8 +586,7 @@ fn is_beyond(part: &FetchPart, partition: &Partition) -> bool {
 }
 
 impl FetchGather {
-    /// Whether a share came with more than nothing: then it had its part of what was wanted, and the rest are not
-    /// waited for.
+    /// Whether a sub-fetch returned records or an error. It then had its part of the minimum, and the others are not waited for.
     fn has_something(&self) -> bool {
         self.parts.iter().any(|(part, _)| part.error.is_some() || part.bytes > 0)
     }

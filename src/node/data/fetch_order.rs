@@ -2,7 +2,7 @@
 //!
 //! A capped response goes to the partitions that come first (KIP-74). A client cannot always make that fair: it may keep its order, or
 //! rotate in step with the responses that a quota leaves empty. So each connection keeps a queue, as Kafka does in a fetch session: a
-//! partition that has had its turn goes to the back.
+//! partition that was served moves to the back.
 
 use std::collections::BTreeMap;
 
@@ -13,19 +13,19 @@ use super::FetchPart;
 /// The queue of one connection, which has one fetch at a time.
 #[derive(Debug, Default)]
 pub(crate) struct FetchOrder {
-    /// The number of each partition's last turn. A partition that is missing goes before all others.
+    /// The sequence number at which each partition was last served. A partition that is missing goes before all others.
     last_turns: BTreeMap<PartitionId, u64>,
     turns: u64,
-    /// The most partitions that one fetch has named. At most twice as many turns are remembered.
+    /// The largest number of partitions in one fetch so far. At most twice as many are remembered.
     partitions_max: usize,
     /// The fetch under way, in serving order: each partition with its index in the request.
     serving: Vec<(u32, PartitionId)>,
-    /// Shards that had records for the last fetch that got any.
+    /// The number of shards that had records in the last non-empty fetch.
     pub(super) giving_shards: Option<usize>,
 }
 
 impl FetchOrder {
-    /// Orders the parts of a new fetch: the one whose last turn is longest ago first, and otherwise as in the request.
+    /// Orders the parts of a new fetch: least recently served first, and otherwise in request order.
     pub(super) fn begin(&mut self, parts: &[FetchPart]) {
         self.partitions_max = self.partitions_max.max(parts.len());
         self.serving.clear();
@@ -38,14 +38,15 @@ impl FetchOrder {
         self.serving.iter().map(|&(index, _)| index)
     }
 
-    /// Records who has had a turn, given the bytes that the response has for each index.
+    /// Records which partitions were served, given the response's bytes for each index.
     ///
-    /// The first partition with records has, and goes to the very back: so one that gets nothing is first sooner or later, which a batch
-    /// above the limits needs. One that got less than half of the largest amount may have had only the leftover, and keeps its position.
+    /// The first partition with records counts as served and moves to the very back, so a partition that gets nothing eventually comes
+    /// first, which an oversized batch requires. A partition that got less than half of the largest amount may have had only the leftover,
+    /// and keeps its position.
     pub(super) fn finish(&mut self, bytes_at: impl Fn(u32) -> usize) {
         let largest = self.indexes().map(&bytes_at).max().unwrap_or(0);
         if largest > 0 && self.indexes().all(|index| 2 * bytes_at(index) >= largest) {
-            // All have had their turn, so the client's own order decides the next time.
+            // All partitions were served, so the client's own order applies next time.
             self.serving.iter().for_each(|(_, partition)| _ = self.last_turns.remove(partition));
             return;
         }

@@ -1,4 +1,4 @@
-//! What shards tell each other about fetches, in letters: a fetch may wait long, so those of many clients are under way at a time.
+//! The cross-shard messages for fetches. They travel in envelopes, because a fetch may wait long and many can be outstanding at a time.
 
 use bytes::Bytes;
 use ringmain_shard::effect::{Effect, Effects};
@@ -12,51 +12,51 @@ use crate::host::mail::{Mail, RequestNumber};
 use crate::host::post::Letter;
 use crate::host::requests::{Asker, LocalFetch};
 
-/// One line of a letter between shards.
+/// A fetch message in an envelope between shards.
 #[derive(Debug)]
 pub enum FetchPost {
-    /// Read partitions you own. Answered with `Answer`.
+    /// Requests a sub-fetch from the receiver's partitions. The response is `Answer`.
     Ask {
         /// The sender's request.
         request: RequestNumber,
-        /// What to read, with its place in the request.
+        /// The partitions to read, each with its index in the request.
         parts: Vec<(u32, FetchPart)>,
-        /// Wait for that many bytes,
+        /// The number of bytes to wait for.
         bytes_min: usize,
-        /// give no more than that, but one batch if there is one,
+        /// The size limit, though at least one batch is returned if there is one.
         bytes_max: usize,
-        /// tell with `Bytes` whenever there are so many more meanwhile,
+        /// While waiting, report progress with `Bytes` whenever this many more bytes are available.
         step_bytes: Option<usize>,
-        /// and answer at this time at the latest.
+        /// When to respond at the latest.
         deadline: Mono,
     },
-    /// There are so many bytes by now of what you asked for.
+    /// Reports the bytes available so far to a waiting sub-fetch.
     Bytes {
         /// The request.
         request: RequestNumber,
-        /// All of them.
+        /// The total available.
         bytes: usize,
     },
-    /// Tell that in finer steps.
+    /// Requests progress reports in smaller steps.
     Step {
         /// The request.
         request: RequestNumber,
-        /// Of so many bytes.
+        /// The new step, in bytes.
         step_bytes: usize,
     },
-    /// Answer that now.
+    /// Requests an immediate response.
     Cancel {
         /// The request.
         request: RequestNumber,
     },
-    /// Answers `Ask`. The memory is the sender's and goes back with `Release`.
+    /// The response to `Ask`. The memory belongs to the sender and is returned with `Release`.
     Answer {
         /// The request.
         request: RequestNumber,
-        /// What was read, with its place in the request.
+        /// The results, each with its index in the request.
         parts: Vec<(u32, FetchedPart, Vec<Bytes>)>,
     },
-    /// Your memory back.
+    /// Returns borrowed memory to its owner.
     Release {
         /// Slices that have been sent.
         segments: Vec<Bytes>,
@@ -64,14 +64,14 @@ pub enum FetchPost {
 }
 
 impl ShardHost {
-    /// Sends what is to be said; last in a turn, because all before may add to it.
+    /// Sends the queued fetch messages. Runs late in an iteration, because the earlier steps may add to them.
     pub(crate) fn poll_fetch_post(&mut self, effects: &mut Effects<Mail>) {
         for (to, letter) in self.peers.fetch_post.poll_letters() {
             effects.push(Effect::Mail { to, mail: Mail::Fetches { letter } });
         }
     }
 
-    /// A letter has come.
+    /// Handles a received envelope of fetch messages.
     pub(crate) fn handle_fetch_post(
         &mut self,
         now: Mono,

@@ -1,4 +1,4 @@
-//! What a client wants of a fetch as a whole, whose partitions belong to several shards: at least so many bytes, and at most.
+//! Applies the minimum and maximum size of a fetch whose partitions belong to several shards.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,10 +11,10 @@ use super::fetch_post::FetchPost;
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
 
-/// How much the shares of a fetch have, as far as they have told, until that is what its client waits for.
+/// Sums the bytes that the sub-fetches have reported, until they reach the client's minimum.
 ///
-/// A share tells each time that it has a step more. The steps become finer the less is missing, so that the last byte is noticed
-/// at once, and for each halving of what is missing a share tells a few times at most.
+/// A sub-fetch reports each time it has one more step of bytes. The step shrinks as less is missing, so that the last byte is noticed
+/// immediately, while a sub-fetch reports at most a few times per halving of the missing bytes.
 #[derive(Debug)]
 pub(crate) struct Tally {
     wanted_bytes: usize,
@@ -23,18 +23,18 @@ pub(crate) struct Tally {
     step_bytes: usize,
 }
 
-/// What follows from what a share has told.
+/// The action that follows from a sub-fetch's progress report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Tallied {
-    /// There may be too little.
+    /// The minimum may not have been reached yet.
     Wait,
-    /// The same, and all shares are to tell in these steps from now on.
+    /// Keep waiting, and have all sub-fetches report in steps of this size from now on.
     Finer(usize),
-    /// There is as much as the client waits for.
+    /// The client's minimum has been reached.
     Enough,
 }
 
-/// What a share has told to have, while it waits.
+/// Tracks the progress that a waiting sub-fetch has reported.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Telling {
     told_bytes: usize,
@@ -42,18 +42,18 @@ pub(crate) struct Telling {
 }
 
 impl Tally {
-    /// Nothing is told yet by any of `shares` shares, two at least.
+    /// Creates a tally for `shares` sub-fetches, of which there are at least two.
     pub(crate) fn new(wanted_bytes: usize, shares: usize) -> Self {
         let step_bytes = step(wanted_bytes, shares);
         Self { wanted_bytes, told_bytes: BTreeMap::new(), shares, step_bytes }
     }
 
-    /// The steps in which shares are to tell.
+    /// Returns the step in which sub-fetches are to report.
     pub(crate) fn step_bytes(&self) -> usize {
         self.step_bytes
     }
 
-    /// A share has so many bytes by now.
+    /// Records that a sub-fetch has `bytes` available in total.
     pub(crate) fn handle_told(&mut self, shard: ShardId, bytes: usize) -> Tallied {
         self.told_bytes.insert(shard, bytes);
         let told: usize = self.told_bytes.values().sum();
@@ -69,23 +69,23 @@ impl Tally {
     }
 }
 
-/// Shares that each lack less than this of having to tell lack less together than what is missing.
+/// Returns a step so small that the unreported bytes of all sub-fetches add up to less than the missing bytes.
 fn step(missing_bytes: usize, shares: usize) -> usize {
     (missing_bytes / (2 * shares)).max(1)
 }
 
 impl Telling {
-    /// In steps of so many bytes.
+    /// Creates a tracker that reports in steps of `step_bytes`.
     pub(crate) fn in_steps(step_bytes: usize) -> Self {
         Self { told_bytes: 0, step_bytes }
     }
 
-    /// The steps are finer from now on.
+    /// Reduces the step.
     pub(crate) fn set_step(&mut self, step_bytes: usize) {
         self.step_bytes = step_bytes;
     }
 
-    /// Whether to tell that there are `bytes` by now.
+    /// Returns whether a total of `bytes` is to be reported, and records it as reported if so.
     pub(crate) fn is_due(&mut self, bytes: usize) -> bool {
         let is_due = bytes >= self.told_bytes + self.step_bytes;
         if is_due {
@@ -96,7 +96,7 @@ impl Telling {
 }
 
 impl ShardHost {
-    /// Leaves out what a fetch has of its shares beyond `bytes_max`, and gives it back.
+    /// Trims the gathered sub-fetches to `bytes_max` and releases the excess.
     pub(super) fn fit(
         &mut self,
         id: ConnectionId,
@@ -115,7 +115,7 @@ impl ShardHost {
         for Segment { bytes, owner, .. } in left_out {
             match owner.filter(|owner| in_answer.contains(owner)) {
                 Some(owner) if owner == self.state.identity.shard => self.data.lending.give_back(bytes.len()),
-                // The fetch is over there when its answer is sent.
+                // The sub-fetch on that shard completes only when the response has been sent.
                 Some(owner) => {
                     self.peers.fetch_post.push(owner, FetchPost::Release { segments: vec![bytes] });
                 }
@@ -126,7 +126,7 @@ impl ShardHost {
     }
 }
 
-/// Takes out what is more than `bytes_max`: parts that are first in `order` keep theirs, and the first batch stays in any case (KIP-74).
+/// Removes the batches beyond `bytes_max`. Parts that come first in `order` keep theirs, and the first batch always stays (KIP-74).
 fn leave_out(
     parts: &mut [(FetchedPart, Vec<Segment>)],
     order: impl Iterator<Item = u32>,
@@ -158,7 +158,7 @@ fn leave_out(
     left_out
 }
 
-/// Bytes of the whole batches at the front that fit `room`; the first in any case if `one_at_least`.
+/// Returns the size of the leading whole batches that fit in `room`, always including the first if `one_at_least`.
 fn whole_batches(batches: &[u8], room: usize, one_at_least: bool) -> usize {
     if batches.len() <= room {
         return batches.len();

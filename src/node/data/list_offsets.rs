@@ -1,4 +1,4 @@
-//! ListOffsets: the ends of partitions, and the first record of a time.
+//! Serves ListOffsets: looks up the start and end of partitions, and the first record at or after a timestamp.
 
 use core::iter::Enumerate;
 use std::collections::{BTreeMap, VecDeque};
@@ -24,15 +24,15 @@ use crate::host::requester::Requester;
 use crate::host::requests::{Asker, Waiting, ticket};
 use crate::native::permissions::refuse_records;
 
-/// Memory that looking into one batch for a time may take.
+/// Memory limit for decompressing one batch during a search by timestamp.
 const DECOMPRESSED_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// What it may take to find a time in a partition, beside looking up an end.
+/// The cost in steps of a search by timestamp; looking up the start or end costs one.
 const TIME_STEPS: usize = 250;
 
-/// What was found in one partition, or why nothing.
+/// The result of an offset lookup in one partition.
 pub(crate) type Listed = Result<OffsetFound, Reason>;
 
-/// A search for offsets by a client of this shard.
+/// An offset lookup for a client of this shard.
 #[derive(Debug)]
 pub(crate) struct ListingOffsets {
     reply: Reply,
@@ -41,42 +41,42 @@ pub(crate) struct ListingOffsets {
     missing: usize,
 }
 
-/// The share of such a search that lies in partitions of this shard.
+/// The part of an offset lookup that concerns partitions of this shard.
 #[derive(Debug)]
 pub(crate) struct LocalListOffsets {
-    /// Who gathers it.
+    /// The shard that gathers the results.
     pub(crate) asker: Asker,
-    /// Results so far, with their places in the request.
+    /// Results so far, each with its index in the request.
     parts: Vec<(u32, Listed)>,
     missing: usize,
 }
 
-/// A share of which partitions are still to be looked into.
+/// A sub-request with partitions that have yet to be looked up.
 #[derive(Debug)]
 struct Looking {
     asker: Asker,
     share: RequestNumber,
-    /// With their places in the share.
+    /// The remaining lookups, each with its index in the sub-request.
     left: Enumerate<vec::IntoIter<OffsetWanted>>,
 }
 
-/// Those for which a turn had no time left, in their order.
+/// The sub-requests that did not fit into their iteration's budget, in order.
 #[derive(Debug, Default)]
 pub(crate) struct Lookings(VecDeque<Looking>);
 
 impl Lookings {
-    /// At once, if there is one to go on with.
+    /// Returns an immediate deadline if any lookup is pending.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         (!self.0.is_empty()).then_some(Mono(0))
     }
 }
 
-/// A search for the first record of a time that goes through segments.
+/// A search by timestamp that reads segments.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TimeSearch {
-    /// The share that it belongs to,
+    /// The sub-request that it belongs to.
     share: RequestNumber,
-    /// and its place in that.
+    /// Its index in that sub-request.
     place: usize,
     partition: PartitionId,
     timestamp: TimestampMs,
@@ -84,7 +84,7 @@ pub(crate) struct TimeSearch {
 }
 
 impl ShardHost {
-    /// Looks into partitions, at most [`PARTS_MAX`](crate::host::requests::PARTS_MAX), wherever they are.
+    /// Looks up offsets in at most [`PARTS_MAX`](crate::host::requests::PARTS_MAX) partitions, on whichever shards own them.
     pub(crate) fn list_offsets(
         &mut self,
         from: &Requester,
@@ -128,7 +128,7 @@ impl ShardHost {
         Flow::Next
     }
 
-    /// Looks into partitions of this shard, and tells who asked when it has all.
+    /// Looks up offsets in partitions of this shard, and responds to `asker` once all are known.
     pub(crate) fn list_offsets_here(
         &mut self,
         asker: Asker,
@@ -147,7 +147,7 @@ impl ShardHost {
         self.clients.turns.set_left(left);
     }
 
-    /// Goes on looking into partitions, as far as this turn has time for that.
+    /// Continues the pending lookups within this iteration's budget.
     pub(crate) fn poll_lookings(&mut self, effects: &mut Effects<Mail>) {
         let mut left = Allowance::new(self.clients.turns.steps());
         while let Some(mut looking) = self.data.lookings.0.pop_front() {
@@ -158,12 +158,12 @@ impl ShardHost {
         }
     }
 
-    /// Whether all of a share was looked into, or is being.
+    /// Starts lookups while there is budget. Returns whether all lookups of the sub-request have been started.
     fn look_on(&mut self, looking: &mut Looking, left: &mut Allowance, effects: &mut Effects<Mail>) -> bool {
         let Looking { asker, share, left: wanted } = looking;
         while left.is_left() {
             let Some((place, wanted)) = wanted.next() else { return true };
-            // A time may lie in a batch that has to be unpacked.
+            // A search by timestamp may have to decompress a batch.
             left.spend(if matches!(wanted.position, Position::Time(_)) { TIME_STEPS } else { 1 });
             if let Some(listed) = self.list_offset_here(*asker, *share, place, wanted, effects) {
                 self.handle_listed(*share, place, listed, effects);
@@ -172,7 +172,7 @@ impl ShardHost {
         wanted.len() == 0
     }
 
-    /// Looks into one of them. `None`: that takes a while.
+    /// Looks up the offset in one partition. Returns `None` if the result comes later.
     fn list_offset_here(
         &mut self,
         asker: Asker,
@@ -186,13 +186,13 @@ impl ShardHost {
         if self.state.catalog.topic_of(partition).is_none() {
             return Some(Err(self.state.why_unknown()));
         }
-        // A copy that is behind would miss records of that time.
+        // A lagging replica could miss records with that timestamp.
         let is_of_time = matches!(position, Position::Time(_) | Position::LatestTime);
         let is_for_leader = position == Position::End || is_of_time;
         if is_for_leader || position != Position::Nowhere && self.state.is_distant(partition) {
             match self.state.led_elsewhere(partition) {
                 Ok(None) => {}
-                // What is here is better than nothing.
+                // Without a leader, the local replica's result is better than none.
                 Err(_) if is_of_time && !self.state.is_distant(partition) => {}
                 Ok(Some(_)) if self.state.has_copy(asker, partition) => return Some(Err(Reason::NotLeader)),
                 Ok(Some(peer)) => {
@@ -214,8 +214,8 @@ impl ShardHost {
         if let Err(code) = check_epoch(here, leader_epoch) {
             return Some(Err(code));
         }
-        // It stood still, or has just heard of a newer leader: others may have committed more. Who leads is known here only when this
-        // turn ends.
+        // This replica was paused or has just learned of a newer leader, so others may have committed more. The new leader is known here
+        // only at the end of this iteration.
         let leads = self.state.cluster.as_ref().is_some_and(|cluster| cluster.replicas.leads(partition));
         let has_lost_it = !here.is_leading() && !leads && self.state.catalog.is_replicated(partition);
         if position == Position::End && has_lost_it {
@@ -224,7 +224,7 @@ impl ShardHost {
         let timestamp = match position {
             Position::End | Position::KnownEnd => {
                 let (end, stored_end) = (here.end_for(isolation), here.high_watermark());
-                // As `ListedOffset::stored_end` has it.
+                // Encoded as `ListedOffset::stored_end` describes.
                 let is_told = isolation == Isolation::Committed && end < stored_end;
                 return Some(self.state.found(
                     partition,
@@ -247,7 +247,7 @@ impl ShardHost {
         None
     }
 
-    /// Looks for the first record of a time: in segments behind the one based at `behind`, then in memory.
+    /// Searches for the first record at or after a timestamp: in the segments after the one with base offset `behind`, then in memory.
     fn search_time(&mut self, search: TimeSearch, behind: Option<Offset>, effects: &mut Effects<Mail>) {
         let TimeSearch { share, place, partition: id, timestamp, .. } = search;
         let number = self.requests.insert(Waiting::TimeSearch(search));
@@ -267,7 +267,7 @@ impl ShardHost {
         self.handle_listed(share, place, listed, effects);
     }
 
-    /// A segment was looked through.
+    /// Handles the result of searching one segment by timestamp.
     pub(crate) fn handle_time_found(
         &mut self,
         number: RequestNumber,
@@ -283,14 +283,14 @@ impl ShardHost {
                 let listed = self.state.found_time(search, found);
                 self.handle_listed(share, place, listed, effects);
             }
-            // Retention took the segment, or a cut did: the records that are left are looked through anew.
+            // Retention or a truncation removed the segment: search the remaining records again.
             Ok(Found::Moved) => self.search_time(search, None, effects),
             Ok(other) => unreachable!("looked for a time and found {other:?}"),
             Err(code) => self.handle_listed(share, place, Err(code), effects),
         }
     }
 
-    /// One partition of a share was looked into; hands the share over when it was the last.
+    /// Records the result for one partition of a sub-request, and sends all results to the gatherer if it was the last.
     pub(crate) fn handle_listed(
         &mut self,
         number: RequestNumber,
@@ -321,7 +321,7 @@ impl ShardHost {
         }
     }
 
-    /// A share has arrived at the shard that gathers; answers when it was the last.
+    /// Handles the results of a sub-request on the gathering shard, and responds if it was the last.
     pub(crate) fn handle_listed_offsets(&mut self, number: RequestNumber, parts: Vec<(u32, Listed)>) {
         let Some(Waiting::ListOffsets(listing)) = self.requests.get_mut(number) else {
             unreachable!("a share of a search came twice");
@@ -340,27 +340,27 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// Whether who asks is another node with a copy: it knows who leads, or soon will, and is not sent on again.
+    /// Whether the requester is another node with a replica. It knows the leader, or soon will, so its request is not forwarded again.
     fn has_copy(&self, asker: Asker, partition: PartitionId) -> bool {
         let Asker::Peer(peer, _) = asker else { return false };
         self.catalog.copies(partition).contains(&peer.node)
     }
 
-    /// A record that its reader is not shown yet counts as not found.
+    /// Builds the result of a search by timestamp. A record that is not yet visible to the reader counts as not found.
     fn found_time(&self, search: TimeSearch, found: Option<(Offset, TimestampMs)>) -> Listed {
         let end = self.store.partition(search.partition).map(|partition| partition.end_for(search.isolation));
         self.found(search.partition, found.filter(|(offset, _)| end.is_none_or(|end| *offset < end)))
     }
 
     fn found(&self, id: PartitionId, found: Option<(Offset, TimestampMs)>) -> Listed {
-        // No record is that late: not an error.
+        // It is not an error if no record is that recent.
         let (offset, timestamp) = found.unwrap_or((Offset(-1), TimestampMs(-1)));
         let epoch = self.store.partition(id).and_then(|partition| partition.epochs().at(offset));
         Ok(OffsetFound { offset, timestamp, leader_epoch: epoch.unwrap_or(LeaderEpoch(-1)) })
     }
 }
 
-/// Whether a client that knows of a leader epoch, or of none, may go on with that (KIP-320).
+/// Checks the leader epoch that a client knows, if any, against the partition's (KIP-320).
 pub(crate) fn check_epoch(partition: &Partition, known: LeaderEpoch) -> Result<(), Reason> {
     if known > partition.leader_epoch() {
         return Err(Reason::UnknownLeaderEpoch);
@@ -371,7 +371,7 @@ pub(crate) fn check_epoch(partition: &Partition, known: LeaderEpoch) -> Result<(
     Ok(())
 }
 
-/// The latest time of a committed record.
+/// Returns the largest timestamp of any committed record.
 fn latest_time(partition: &Partition) -> Option<TimestampMs> {
     let settled = partition.segments().extents().iter().map(|extent| extent.max_timestamp);
     let committed =
@@ -379,9 +379,9 @@ fn latest_time(partition: &Partition) -> Option<TimestampMs> {
     settled.chain(committed.map(|batch| batch.max_timestamp)).max().filter(|time| time.get() >= 0)
 }
 
-/// Where the leader epoch `epoch` ends. Nobody has led under a newer one than the last, which ends where the log does: what is
-/// not committed yet counts, or a consumer that another leader has shown more would take its own place for cut off. Where
-/// nothing is left of an epoch, its end is the beginning of the next.
+/// Returns where the leader epoch `epoch` ends; epochs newer than the current one have no end. The current epoch ends at the log end,
+/// including uncommitted records: otherwise a consumer that read more from another leader would conclude that its position was truncated.
+/// An epoch with no records left ends where the next begins.
 fn epoch_end(partition: &Partition, epoch: LeaderEpoch) -> OffsetFound {
     let found = |leader_epoch, offset| OffsetFound { offset, timestamp: TimestampMs(-1), leader_epoch };
     if epoch == partition.leader_epoch() {

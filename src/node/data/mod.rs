@@ -1,8 +1,7 @@
-//! Records: appended, read, and found by time. Logic without IO, on the shard that owns their partition and on the one
-//! whose client asks.
+//! The data path: appends records, reads them and looks them up by time. Logic without IO, which runs on the shard that owns the partition
+//! and on the shard of the requesting client.
 //!
-//! Requests and results are the same for every protocol; a client's own reads them and writes them, see
-//! [`Form`](crate::host::reply::Form).
+//! Requests and results are protocol-independent; the client's protocol decodes and encodes them, see [`Form`](crate::host::reply::Form).
 
 pub(crate) mod fetch;
 pub(crate) mod fetch_order;
@@ -35,52 +34,52 @@ use crate::transactions::Sender;
 /// Why one part of a request failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartError {
-    /// What each protocol has a code for.
+    /// The reason, which each protocol maps to an error code.
     pub reason: Reason,
-    /// More, for people, where that does not say it all.
+    /// A human-readable message, if the reason is not enough.
     pub message: Option<String>,
-    /// The records because of which a batch is refused; none where it is not a matter of single ones.
+    /// The records that caused the batch to be rejected; empty if the error is not about individual records.
     pub records: Vec<RefusedRecord>,
 }
 
-/// A record because of which its whole batch is refused.
+/// A record that causes its whole batch to be rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RefusedRecord {
-    /// Its place in the batch.
+    /// Its index in the batch.
     pub place: u32,
-    /// What is wrong with it, for people.
+    /// A human-readable description of the problem.
     pub reason: String,
 }
 
 impl PartError {
-    /// The request is refused, and that is why.
+    /// Creates an error with a message.
     pub(crate) const fn because(reason: Reason, message: String) -> Self {
         Self { reason, message: Some(message), records: Vec::new() }
     }
 
-    /// Nothing was stored: the topic wants `needed` copies, and `in_sync` keep up.
+    /// Nothing was stored: the topic requires `needed` in-sync replicas, and there are only `in_sync`.
     pub(crate) fn too_few_copies(in_sync: usize, needed: u32) -> Self {
         let message = format!(
-            "min.insync.replicas is {needed}, and {in_sync} of the partition's copies keep up; \
+            "min.insync.replicas is {needed}, and {in_sync} of the partition's replicas are in sync; \
              `ringmain cluster health` says which nodes are missing"
         );
         Self::because(Reason::TooFewCopies, message)
     }
 
-    /// Nothing was stored, nor will be before people change the topic: it wants more copies than it has, as `problem` says.
+    /// Nothing was stored, nor will be until the topic is changed: it requires more replicas than it has, as `problem` describes.
     pub(crate) const fn never_enough_copies(problem: String) -> Self {
         Self::because(Reason::NeverEnoughCopies, problem)
     }
 
-    /// Why a record of the broker's own was not taken. How many copies lack it is for producers.
+    /// Returns the reason to report for one of the broker's own records. Too few replicas after the append is an error for producers only.
     pub(crate) fn for_broker(self) -> Reason {
         if self.reason == Reason::StoredOnTooFewCopies { Reason::TimedOut } else { self.reason }
     }
 
-    /// It is stored, and on fewer copies than the topic wants.
+    /// The batch was stored, but on fewer replicas than the topic requires.
     pub(crate) fn stored_on_too_few_copies() -> Self {
         let message =
-            "the record is stored, but on fewer copies than min.insync.replicas asks for".to_owned();
+            "the record is stored, but on fewer replicas than min.insync.replicas requires".to_owned();
         Self::because(Reason::StoredOnTooFewCopies, message)
     }
 }
@@ -91,23 +90,23 @@ impl From<Reason> for PartError {
     }
 }
 
-/// What a producer waits for.
+/// The acknowledgement that a producer waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {
-    /// Nothing: it is not answered.
+    /// The producer gets no response.
     None,
     /// The leader has the batch on stable storage.
     Leader,
-    /// So have as many replicas as have to.
+    /// The required number of replicas have the batch on stable storage.
     All,
 }
 
-/// What a batch may belong to.
+/// The transaction, if any, that a batch may belong to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Within {
-    /// To no transaction: its request names none.
+    /// No transaction: the request names none.
     Nothing,
-    /// To one, of which its coordinator has said there that the partition belongs to it, if it was asked.
+    /// A transaction. If its coordinator was queried, holds the position at which it confirmed that the partition belongs to it.
     Transaction(Option<CoordinatorPosition>),
 }
 
@@ -116,42 +115,42 @@ pub(crate) enum Within {
 pub(crate) struct ProducePart<'a> {
     pub(crate) partition: PartitionId,
     pub(crate) order: Order,
-    /// Where its request names a transactional id.
+    /// Set if the request has a transactional ID.
     pub(crate) sender: Option<&'a Sender>,
     pub(crate) batch: &'a [u8],
 }
 
-/// A batch on its way to the shard that owns its partition.
+/// A batch being forwarded to the shard that owns its partition.
 #[derive(Clone, Debug)]
 pub struct ForwardedBatch {
-    /// Its place in the request.
+    /// Its index in the request.
     pub place: u32,
     /// The partition.
     pub partition: PartitionId,
-    /// Who keeps it in order.
+    /// How the batch's ordering is enforced.
     pub order: Order,
-    /// Where its request names a transactional id.
+    /// Set if the request has a transactional ID.
     pub sender: Option<Sender>,
-    /// As the client sent it.
+    /// The batch as the client sent it.
     pub batch: Bytes,
-    /// Since when its request was there.
+    /// When its request arrived.
     pub arrived: Mono,
 }
 
-/// What became of one batch.
+/// The result of producing one batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducedPart {
-    /// Where it landed, or why nowhere.
+    /// Where the batch was appended, or why it was not.
     pub result: Result<Appended, PartError>,
-    /// The time that all its records were given, where the topic wants that of their append.
+    /// The timestamp assigned to all its records, if the topic uses log append time.
     pub append_time: Option<TimestampMs>,
-    /// First offset of the partition that is still stored; -1 where that is unknown. By it a producer tells whether it was
-    /// forgotten because all that it had written is gone.
+    /// The partition's log start offset; -1 if unknown. It lets a producer detect that its state was dropped because all its records were
+    /// deleted.
     pub log_start: Offset,
 }
 
 impl ProducedPart {
-    /// Before anything is known of it.
+    /// The placeholder before a result is known.
     pub(crate) const UNHEARD: Self = Self {
         result: Err(PartError { reason: Reason::TimedOut, message: None, records: Vec::new() }),
         append_time: None,
@@ -163,11 +162,11 @@ impl ProducedPart {
 #[derive(Clone, Debug)]
 pub(crate) struct FetchRequest {
     pub(crate) wait_max: Duration,
-    /// Answered as soon as that many bytes are there, or as many as the connection is given at once.
+    /// Respond as soon as this many bytes are available, or as many as the connection's response limit.
     pub(crate) bytes_min: usize,
-    /// No more than that, but at least one whole batch where there is one.
+    /// The size limit, though at least one whole batch is returned if there is one.
     pub(crate) bytes_max: usize,
-    /// Those that stand first are given first (KIP-74), unless they have just had their turn: see [`fetch_order`].
+    /// Served in this order (KIP-74), except for partitions that were just served: see [`fetch_order`].
     pub(crate) parts: Vec<FetchPart>,
 }
 
@@ -176,31 +175,31 @@ pub(crate) struct FetchRequest {
 pub struct FetchPart {
     /// The partition.
     pub partition: PartitionId,
-    /// The first offset wanted; the batch that holds it is given whole.
+    /// The first offset to read; the batch that contains it is returned whole.
     pub offset: Offset,
-    /// No more bytes than that.
+    /// The size limit for this partition, in bytes.
     pub bytes_max: u32,
     /// The leader epoch that the client knows; -1 if none.
     pub leader_epoch: LeaderEpoch,
-    /// The client reads from leaders only, as Kafka's do: beyond what its leader has there is nothing for it.
+    /// The client reads from leaders only, as Kafka clients do, so an offset beyond the leader's end is out of range.
     pub from_leader: bool,
-    /// What it wants to see of transactions.
+    /// The isolation level.
     pub isolation: Isolation,
 }
 
 impl FetchPart {
-    /// Bytes that its reader could be given, counted no further than `enough`.
+    /// Returns the bytes available to the reader, counting no further than `enough`.
     fn bytes_in(&self, partition: &Partition, enough: usize) -> usize {
         let is_held_back = self.offset >= partition.end_for(self.isolation);
         if is_held_back { 0 } else { partition.readable_bytes(self.offset, enough) }
     }
 
-    /// Leaves of `batches`, which were read for it, what is for its reader, and tells of them.
+    /// Trims `batches` to what the reader's isolation level allows, and returns the partition's fetch result.
     fn fetched(&self, partition: &Partition, batches: &mut Vec<Bytes>) -> FetchedPart {
         let (aborted, stable_end) = (partition.isolate(self.isolation, batches), partition.stable_end());
         FetchedPart {
             error: None,
-            // For who knows nothing of transactions, nothing is committed behind one that is open.
+            // For a reader that is unaware of transactions, nothing after an open transaction counts as committed.
             high_watermark: if self.isolation == Isolation::Committed {
                 stable_end
             } else {
@@ -214,25 +213,25 @@ impl FetchPart {
     }
 }
 
-/// What was read from one partition, but for the bytes.
+/// The result of reading one partition, without the record bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchedPart {
-    /// Why nothing was read.
+    /// The error, if the read failed.
     pub error: Option<Reason>,
-    /// Records below this offset are committed; -1 where that is unknown.
+    /// Records below this offset are committed; -1 if unknown.
     pub high_watermark: Offset,
-    /// Those below this one belong to no transaction that is open; -1 where that is unknown.
+    /// Records below this offset belong to no open transaction; -1 if unknown.
     pub stable_end: Offset,
     /// Transactions whose records the reader has to drop, by their first offsets.
     pub aborted: Vec<AbortedTransaction>,
-    /// First offset that is still stored; -1 where that is unknown.
+    /// The log start offset; -1 if unknown.
     pub log_start: Offset,
     /// Bytes of whole batches.
     pub bytes: usize,
 }
 
 impl FetchedPart {
-    /// Before its shard has read anything.
+    /// The placeholder before the owning shard has read anything.
     pub(crate) const UNHEARD: Self = Self {
         error: None,
         high_watermark: Offset(-1),
@@ -242,51 +241,51 @@ impl FetchedPart {
         bytes: 0,
     };
 
-    /// Nothing is known of the partition here.
+    /// Returns an error result without any information about the partition.
     pub(crate) fn failed(reason: Reason) -> Self {
         Self { error: Some(reason), ..Self::UNHEARD }
     }
 }
 
-/// What to find in one partition.
+/// An offset lookup in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OffsetWanted {
     /// The partition.
     pub partition: PartitionId,
     /// The leader epoch that the client knows; -1 if none.
     pub leader_epoch: LeaderEpoch,
-    /// What to find there.
+    /// The position to look up.
     pub position: Position,
-    /// Whether it ends for the client where a transaction is open.
+    /// The isolation level: whether the partition ends, for this client, at the first open transaction.
     pub isolation: Isolation,
 }
 
-/// A place in a partition.
+/// A position in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Position {
     /// The high watermark.
     End,
-    /// The same as far as a copy knows it, whoever leads: more may be committed.
+    /// The high watermark as known to this replica, leader or not; more may be committed.
     KnownEnd,
     /// The log start.
     Start,
     /// The first record at or after this time.
     Time(TimestampMs),
-    /// The first record with the latest time of all.
+    /// The first record with the largest timestamp.
     LatestTime,
-    /// Where this leader epoch ends: that epoch, or the newest one before it that has led there, and the offset
-    /// at which the next one begins.
+    /// The end of this leader epoch: yields that epoch, or the latest earlier one in the partition, and the offset at which the next one
+    /// begins.
     EpochEnd(LeaderEpoch),
-    /// None: what is looked for does not exist here.
+    /// A position that does not exist in this broker.
     Nowhere,
 }
 
-/// What was found in one partition.
+/// The result of an offset lookup in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OffsetFound {
-    /// The offset; -1 when no record is that late.
+    /// The offset; -1 if no record is that recent.
     pub offset: Offset,
-    /// That record's time; -1 for the ends or when there is none.
+    /// The record's timestamp; -1 for the start and end, or if there is no record.
     pub timestamp: TimestampMs,
     /// Leader epoch of that offset; -1 when there is none.
     pub leader_epoch: LeaderEpoch,

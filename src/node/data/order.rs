@@ -1,10 +1,10 @@
-//! The order of what a producer has under way when some of it is refused.
+//! Preserves the order of a producer's in-flight batches when some of them are rejected.
 //!
-//! Idempotent producers have up to five batches in flight. When one is refused, those behind it arrive all the same. The next would be
-//! refused for the gap in front of it, and Kafka's clients take that for lost records: librdkafka gives all its partitions a new epoch
-//! then, and whatever had been answered with a time-out is stored twice. Where the partition does not remember the producer, and takes any
-//! sequence, it would be stored, and the first one would count as stored, too. So what was refused is noted, and until it comes again,
-//! what stands behind it is only told to come again.
+//! Idempotent producers have up to five batches in flight. When one is rejected, the later ones still arrive. The next would be rejected
+//! for its sequence gap, which Kafka clients interpret as lost records: librdkafka then bumps the epoch for all its partitions, and any
+//! batch that had timed out is stored twice. If the partition does not know the producer and accepts any sequence, the next batch would be
+//! stored, and the first would count as stored too. So a rejected batch is recorded, and until it is resent, later batches only get a
+//! retriable error.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -24,26 +24,26 @@ use super::{Acks, PartError, Within};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 
-/// A refusal is remembered for so long, and for twice that at most: longer than batches that are under way may wait for room. A client
-/// that has given the batch up has to hear of the gap in the end.
+/// A rejection is remembered for one to two such periods, which is longer than in-flight batches can wait for capacity. It must expire, so
+/// that a client that has abandoned the batch eventually learns of the gap.
 const REMEMBERED_FOR: Duration = Duration::from_secs(15);
-/// Refusals remembered in that time. Of more, the oldest are forgotten sooner.
+/// Maximum number of rejections remembered per period. Beyond that, the oldest expire early.
 const REFUSALS_MAX: usize = 4_096;
 
-/// Who keeps the batches of an idempotent producer in order when some are refused.
+/// Which side keeps the batches of an idempotent producer in order when some are rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
-    /// The client: native ones know what a gap means, and that nothing behind it is stored.
+    /// The client: native clients understand a sequence gap, and that nothing after it is stored.
     ByClient,
-    /// The broker, for clients of Kafka.
+    /// The broker, for Kafka clients.
     ByBroker {
-        /// A batch in front of it was refused before it came to its partition's shard.
+        /// An earlier batch was rejected before it reached its partition's shard.
         is_behind: bool,
     },
 }
 
 impl Order {
-    /// How a producer may begin where the partition does not remember it.
+    /// Returns the sequence at which a producer may start if the partition does not know it.
     pub(super) const fn newcomers(self) -> Newcomers {
         match self {
             Self::ByBroker { is_behind: false } => Newcomers::Anywhere,
@@ -52,21 +52,21 @@ impl Order {
     }
 }
 
-/// Batches that were refused and have not come again.
+/// Batches that were rejected and have not been resent.
 #[derive(Debug, Default)]
 pub(crate) struct Refusals {
-    /// By the shards that own the partitions.
+    /// Rejected by the shard that owns the partition.
     of_partitions: Noted<PartitionId>,
-    /// Before anybody knew the partition, or because another node leads it: as the client names it.
+    /// Rejected before the partition was resolved, or because another node leads it. Keyed by the client's name for the partition.
     of_connections: Noted<(ConnectionId, String, i32)>,
 }
 
-/// The first refused batch of each producer in each place.
+/// The first rejected batch of each producer for each key `P`.
 #[derive(Debug)]
 struct Noted<P> {
     newer: BTreeMap<(P, ProducerId), FirstRefused>,
     older: BTreeMap<(P, ProducerId), FirstRefused>,
-    /// When the newer ones become the older ones.
+    /// When `newer` is rotated into `older`.
     due: Mono,
 }
 
@@ -98,7 +98,7 @@ impl<P: Ord> Noted<P> {
         }
     }
 
-    /// A batch was refused for another reason than its sequence.
+    /// Records a batch that was rejected for a reason other than its sequence.
     fn note(&mut self, now: Mono, place: P, header: &BatchHeader) {
         self.handle_time(now);
         let key = (place, header.producer);
@@ -110,7 +110,7 @@ impl<P: Ord> Noted<P> {
         }
     }
 
-    /// Whether a batch stands behind one that was refused. That one is no longer missing when it comes again.
+    /// Whether a batch follows one that was rejected. Clears the entry when the rejected batch itself is resent.
     fn is_behind(&mut self, now: Mono, place: P, header: &BatchHeader) -> bool {
         if self.is_empty() {
             return false;
@@ -129,7 +129,7 @@ impl<P: Ord> Noted<P> {
 }
 
 impl Refusals {
-    /// A client's batch is refused before its partition's shard hears of it.
+    /// Records a client's batch that is rejected before it reaches its partition's shard.
     pub(crate) fn note(
         &mut self,
         now: Mono,
@@ -137,7 +137,7 @@ impl Refusals {
         (topic, index): (&str, i32),
         batch: &[u8],
     ) {
-        // Nothing can come behind it where there can be no topic, and such names may be as long as a request.
+        // A topic with such a name cannot exist, so no later batch can be stored, and the name may be as long as a request.
         if topic.len() <= NAME_BYTES_MAX
             && let Some(header) = idempotent(batch)
         {
@@ -145,14 +145,14 @@ impl Refusals {
         }
     }
 
-    /// A batch is refused on its partition's shard, before the partition hears of it.
+    /// Records a batch that is rejected on its partition's shard before it reaches the partition.
     pub(crate) fn note_at_partition(&mut self, now: Mono, partition: PartitionId, batch: &[u8]) {
         if let Some(header) = idempotent(batch) {
             self.of_partitions.note(now, partition, &header);
         }
     }
 
-    /// Whether a client's batch stands behind one that was refused so.
+    /// Whether a client's batch follows one that was rejected before reaching its partition's shard.
     pub(crate) fn is_behind(
         &mut self,
         now: Mono,
@@ -160,7 +160,7 @@ impl Refusals {
         (topic, index): (&str, i32),
         batch: &[u8],
     ) -> bool {
-        // Names are copied only where something was refused.
+        // Copy the topic name only if some batch was rejected.
         !self.of_connections.is_empty()
             && idempotent(batch).is_some_and(|header| {
                 self.of_connections.is_behind(now, (client, topic.to_owned(), index), &header)
@@ -169,7 +169,7 @@ impl Refusals {
 }
 
 impl ShardHost {
-    /// Appends a batch to a partition of this shard, unless one in front of it was refused.
+    /// Appends a batch to a partition of this shard, unless an earlier batch of its producer was rejected.
     pub(crate) fn produce_in_order(
         &mut self,
         now: Now,
@@ -191,7 +191,7 @@ impl ShardHost {
         if let Some(Err(error)) = &mut begun.result {
             match error.reason {
                 Reason::OutOfOrderSequence | Reason::UnknownProducer if is_behind => {
-                    let message = "a batch in front of it was refused, and has to be stored first".to_owned();
+                    let message = "an earlier batch was rejected and must be stored first".to_owned();
                     *error = PartError::because(Reason::OverBudget, message);
                 }
                 Reason::OutOfOrderSequence
@@ -206,8 +206,8 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// What is said of a batch that would be refused with `error` for want of copies: not that, if it is there. None where the store has
-    /// the answer.
+    /// Returns the error for a batch that would be rejected with `error` for lack of replicas. An already stored batch does not get that
+    /// error; `None` means that the store reports it as a duplicate.
     pub(super) fn unless_stored(
         &self,
         partition: PartitionId,
@@ -223,7 +223,7 @@ impl ShardState {
     }
 }
 
-/// The header of a batch whose producer numbers what it sends.
+/// Returns the header of a batch if its producer is idempotent.
 fn idempotent(batch: &[u8]) -> Option<BatchHeader> {
     BatchHeader::parse(batch).ok().filter(BatchHeader::is_idempotent)
 }

@@ -1,5 +1,5 @@
-//! What people ask of single partitions: to delete old records, and who has produced to them. Each shard answers for those that
-//! it owns, the client's shard gathers.
+//! Administrative tasks on single partitions: deleting old records and describing producers. Each shard runs the tasks for its own
+//! partitions, and the client's shard gathers the results.
 
 use std::collections::BTreeMap;
 
@@ -23,38 +23,38 @@ use crate::host::reply::{Form, Reply};
 use crate::host::requester::Requester;
 use crate::host::requests::{Waiting, ticket};
 
-/// Something to be done with one partition.
+/// An administrative task on one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PartitionTask {
-    /// Let the records below an offset go; below the high watermark where there is none.
+    /// Delete the records below an offset, or below the high watermark if none is given.
     DeleteBefore(Option<Offset>),
-    /// Tell which producers it remembers.
+    /// Describe the producers that the partition knows.
     TellProducers,
 }
 
-/// What came of it.
+/// The result of a successful task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TaskDone {
-    /// The first offset that is left.
+    /// The new log start offset.
     LogStart(Offset),
-    /// Those that may go on.
+    /// The active producers.
     Producers(Vec<ProducerTold>),
 }
 
-/// A producer as a partition remembers it.
+/// A partition's state for one producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerTold {
     pub(crate) producer: ProducerId,
     pub(crate) epoch: ProducerEpoch,
-    /// The last one that it has used in that epoch, or -1.
+    /// The last sequence that it used in that epoch, or -1.
     pub(crate) sequence: ProducerSequence,
-    /// That of its last marker, or -1.
+    /// The coordinator epoch of its last marker, or -1.
     pub(crate) coordinator_epoch: LeaderEpoch,
-    /// Where its open transaction begins.
+    /// The first offset of its open transaction.
     pub(crate) open_since: Option<Offset>,
 }
 
-/// The producers of which a partition remembers batches or an open transaction.
+/// Returns the producers for which a partition remembers batches or an open transaction.
 fn producers_of(partition: &Partition) -> Vec<ProducerTold> {
     let transactions = partition.transactions();
     let mut known: BTreeMap<_, _> =
@@ -75,7 +75,7 @@ fn producers_of(partition: &Partition) -> Vec<ProducerTold> {
     known.into_iter().map(told).collect()
 }
 
-/// The same, or why nothing did.
+/// The result of a task, or the reason why it failed.
 pub(crate) type TaskResult = Result<TaskDone, Reason>;
 
 /// Tasks of one request, gathered from the shards that own their partitions.
@@ -88,18 +88,18 @@ pub(crate) struct TaskGather {
     missing: usize,
 }
 
-/// The share of them that is done by one shard.
+/// The tasks of a request that run on one shard.
 #[derive(Debug)]
 pub(crate) struct LocalTasks {
-    /// Who gathers them, and its request.
+    /// The gathering shard; `request` is its request number.
     shard: ShardId,
     request: RequestNumber,
-    /// With their places there.
+    /// The results, each with its index in the request.
     parts: Vec<(u32, TaskResult)>,
     missing: usize,
 }
 
-/// What the tasks of one request change, for the audit log. They are all of one kind.
+/// Describes what the tasks of one request change, for the audit log. They are all of one kind.
 fn describe(catalog: &Catalog, tasks: &[(PartitionId, PartitionTask)]) -> Option<Description> {
     let item = |&(partition, task): &(PartitionId, PartitionTask)| match task {
         PartitionTask::DeleteBefore(Some(offset)) => {
@@ -113,7 +113,7 @@ fn describe(catalog: &Catalog, tasks: &[(PartitionId, PartitionTask)]) -> Option
 }
 
 impl ShardHost {
-    /// Has tasks done, one at least and at most [`PARTS_MAX`](crate::host::requests::PARTS_MAX), wherever their partitions are.
+    /// Runs between one and [`PARTS_MAX`](crate::host::requests::PARTS_MAX) tasks, on whichever shards own their partitions.
     pub(crate) fn do_tasks(
         &mut self,
         from: &Requester,
@@ -152,7 +152,7 @@ impl ShardHost {
         Flow::Next
     }
 
-    /// Does those of this shard, and tells the shard that asked when all are done.
+    /// Runs tasks on this shard's partitions, and responds to the requesting shard when all are done.
     pub(crate) fn do_tasks_here(
         &mut self,
         shard: ShardId,
@@ -170,7 +170,7 @@ impl ShardHost {
         }
     }
 
-    /// Does one of them. `None`: it is done when its ticket completes.
+    /// Runs one task. Returns `None` if it finishes when its ticket completes.
     fn do_task(
         &mut self,
         number: RequestNumber,
@@ -203,7 +203,7 @@ impl ShardHost {
         }
     }
 
-    /// Records of a partition of this shard are gone for good, whichever copy leads next.
+    /// Handles the result of deleting records from a partition of this shard. On success they stay deleted whichever replica leads next.
     pub(crate) fn handle_records_deleted(
         &mut self,
         number: RequestNumber,
@@ -239,7 +239,7 @@ impl ShardHost {
         }
     }
 
-    /// A share has arrived at the shard that gathers; answers when it was the last.
+    /// Handles one shard's results on the gathering shard, and responds if they were the last.
     pub(crate) fn handle_tasks_done(&mut self, number: RequestNumber, parts: Vec<(u32, TaskResult)>) {
         let Some(Waiting::Tasks(gather)) = self.requests.get_mut(number) else {
             unreachable!("a share of tasks came twice");

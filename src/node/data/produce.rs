@@ -1,4 +1,4 @@
-//! Produce: batches to the shards that own their partitions, and one answer when all of them are durable.
+//! Serves produce requests: routes batches to the shards that own their partitions, and responds once when all are durable.
 
 use std::collections::BTreeMap;
 
@@ -31,45 +31,45 @@ use crate::hot::host::{note_sent_on, note_written, push_back, push_back_peer};
 use crate::native::permissions::refuse_records;
 use crate::peer::Peer;
 
-/// A produce request of a client of this shard.
+/// A produce request from a client of this shard.
 #[derive(Debug)]
 pub(crate) struct Producing {
     connection: ConnectionId,
-    /// Where its answer goes; nowhere with [`Acks::None`].
+    /// The destination of the response; `None` with [`Acks::None`].
     reply: Option<Reply>,
     /// Results so far.
     parts: Vec<ProducedPart>,
     missing: usize,
-    /// Since when its bytes were there.
+    /// When the request arrived.
     arrived: Mono,
-    /// It is a part of a larger request, which is answered when all of that is settled.
+    /// This is a chunk of a larger request, which gets its response when all chunks have completed.
     is_portion: bool,
     /// The slots of [`Asking::BulkProduce`] that it takes for each shard to which it forwards batches.
     bulk_slots: usize,
 }
 
-/// The batches of a request that another shard sent here.
+/// The batches of a request that another shard forwarded here.
 #[derive(Debug)]
 pub(crate) struct RemoteProduce {
     shard: ShardId,
-    /// Its number there.
+    /// The request's number on that shard.
     request: RequestNumber,
-    /// Results so far, with their places in it.
+    /// Results so far, each with its index in the request.
     parts: Vec<(u32, ProducedPart)>,
     missing: usize,
 }
 
-/// What is known of a batch at once.
+/// The immediate outcome of starting to produce a batch.
 pub(crate) struct Begun {
-    /// `None`: its ticket completes when it is durable.
+    /// `None` if the result comes later, when the batch is durable and its ticket completes.
     pub(crate) result: Option<Result<Appended, PartError>>,
     pub(crate) append_time: Option<TimestampMs>,
     pub(crate) log_start: Offset,
 }
 
 impl ShardHost {
-    /// Sends the batches of a request on their way, at most [`PARTS_MAX`](crate::host::requests::PARTS_MAX). Without a `form`
-    /// they are a portion of it, see [`Portions`](crate::kafka::Portions).
+    /// Appends or forwards the batches of a request, at most [`PARTS_MAX`](crate::host::requests::PARTS_MAX). Without a `form` they are a
+    /// chunk of a larger request, see [`Portions`](crate::kafka::Portions).
     pub(crate) fn produce<'a>(
         &mut self,
         now: Now,
@@ -88,7 +88,7 @@ impl ShardHost {
                 self.clients.connections.get(&from.connection).map_or(0, Connection::outstanding);
             let per_shard = largest.max(sizes.sum::<usize>() / usize::from(self.state.identity.shards - 1));
             let slots = bulk_slots(per_shard, outstanding);
-            // One request of each connection may always go: a stalled partition can hold all slots.
+            // Each connection may always send one request, because a stalled partition can hold all slots.
             if slots > 0 && (outstanding > 0 || acks == Acks::None) {
                 lanes = &[Asking::BulkProduce, Asking::Produce];
             }
@@ -183,7 +183,7 @@ impl ShardHost {
         Flow::Next
     }
 
-    /// Batches that another shard accepted for partitions of this one.
+    /// Appends batches that another shard has forwarded to partitions of this one.
     pub(crate) fn produce_for(
         &mut self,
         now: Now,
@@ -221,7 +221,7 @@ impl ShardHost {
         }
     }
 
-    /// The node that leads its partition gave the records of a batch this time.
+    /// Records the append time that the partition's leader assigned to a forwarded batch.
     pub(crate) fn note_append_time(&mut self, ticket: Ticket, time: TimestampMs) {
         let (number, place) = of_ticket(ticket);
         let time = (time.get() >= 0).then_some(time);
@@ -233,7 +233,7 @@ impl ShardHost {
         }
     }
 
-    /// A batch that another node sent on, because this one leads its partition.
+    /// Appends a batch that another node has forwarded because this one leads its partition.
     pub(crate) fn produce_for_peer(
         &mut self,
         now: Now,
@@ -257,7 +257,7 @@ impl ShardHost {
                 ticket(number, 0),
             )
         } else {
-            // It is not sent on twice: who leads is known better where the batch came from, or soon will be.
+            // Never forward twice: the sender has a replica, so it knows the leader better, or soon will.
             let result = Some(Err(Reason::NotLeader.into()));
             Begun { result, append_time: None, log_start: Offset(-1) }
         };
@@ -267,7 +267,7 @@ impl ShardHost {
         }
     }
 
-    /// A batch of another shard's request is settled; tells that shard when it was the last.
+    /// Records the result of one batch of another shard's request, and responds to that shard if it was the last.
     pub(crate) fn handle_remote_produced(
         &mut self,
         now: Mono,
@@ -290,7 +290,7 @@ impl ShardHost {
         }
     }
 
-    /// Another shard has settled its batches of a request of this shard's clients.
+    /// Handles the results of batches that this shard forwarded to another shard.
     pub(crate) fn handle_produced_there(
         &mut self,
         now: Mono,
@@ -311,7 +311,7 @@ impl ShardHost {
         }
     }
 
-    /// One batch of a request of this shard's clients is settled; answers when it was the last.
+    /// Records the result of one batch of a local client's request, and responds if it was the last.
     pub(crate) fn handle_produced(
         &mut self,
         now: Mono,
@@ -334,7 +334,7 @@ impl ShardHost {
         } else if let Some(reply) = reply {
             self.answer_produced(reply, parts, ProduceTimes { arrived, settled: now });
         } else if parts.iter().any(|part| part.result.is_err()) {
-            // Nobody would be told: the client notices the lost connection and refreshes its metadata, as with Kafka.
+            // There is no response to carry the error. As in Kafka, the client notices the closed connection and refreshes its metadata.
             self.clients.connections.entry(connection).and_modify(Connection::close);
             self.clients.touched.push(connection);
         }
@@ -357,8 +357,7 @@ impl ShardHost {
             return refused(self.state.why_unknown().into());
         };
         if topic.is_internal() {
-            let message =
-                format!("topic {:?} is the broker's own; it can be read and not written to", topic.name);
+            let message = format!("topic {:?} is internal; it can be read but not written to", topic.name);
             return refused(PartError::because(Reason::InvalidTopicName, message));
         }
         let limits = ProduceLimits { batch_bytes_max: topic.batch_bytes_max() };
@@ -382,7 +381,7 @@ impl ShardHost {
             }
             Within::Nothing => None,
         };
-        // Retention and searches go by the header, and some producers leave it open. Kafka writes it, too.
+        // Retention and searches rely on the header's maximum timestamp, which some producers leave unset. Kafka also rewrites it.
         let mut corrected = Vec::new();
         let has_wrong_time = rules.times.is_some() && header.max_timestamp != newest;
         let batch = if has_wrong_time {
@@ -395,7 +394,7 @@ impl ShardHost {
         };
         match self.state.led_elsewhere(partition) {
             Ok(None) => {}
-            // Kafka's clients go to the leader themselves.
+            // Kafka clients connect to the leader themselves.
             Ok(Some(_)) if order != Order::ByClient || within != Within::Nothing => {
                 return refused(Reason::NotLeader.into());
             }
@@ -455,7 +454,7 @@ impl ShardState {
     }
 }
 
-/// Whether no topic takes a batch. Any shard may refuse it then, and none is sent a copy.
+/// Whether a batch is too large for any topic. Any shard may then reject it, so it is never copied to another.
 pub(crate) const fn is_too_large(batch: &[u8]) -> bool {
     batch.len() > MAX_MESSAGE_BYTES_LIMIT as usize
 }

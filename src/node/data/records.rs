@@ -1,5 +1,4 @@
-//! Whether a topic takes the records of a produced batch: consumers must be able to read every one of them, and each has to keep
-//! the rules of its topic.
+//! Validates the records of a produced batch: consumers must be able to read every one, and each must follow its topic's rules.
 
 use ringmain_shard::compaction::DECOMPRESSED_BYTES_MAX;
 use ringmain_shard::reason::Reason;
@@ -12,40 +11,41 @@ use super::{PartError, RefusedRecord};
 use crate::hot::keys::Sample;
 use crate::traces::Sieve;
 
-/// More are counted and not named: what is told of a batch takes no more memory than a small one.
+/// Maximum number of rejected records listed individually; more are only counted. Keeps the error no larger than a small batch.
 const REFUSED_NAMED_MAX: usize = 1_000;
-/// Nor is more than one named for so many bytes of the batch: a request may have a hundred thousand small ones with hundreds of records.
+/// At most one record is listed per this many bytes of the batch: a request may have a hundred thousand small batches with hundreds of
+/// records.
 const BYTES_PER_NAMED: usize = 32;
-/// Records seldom compress better than that.
+/// Records rarely compress better than this ratio.
 const USUAL_RATIO: usize = 16;
-/// Bytes that all batches which arrive together may decompress to beyond that: a small request of hostile ones would hold up a shard
-/// for seconds.
+/// Bytes beyond that ratio to which all batches that arrive together may decompress. Without this limit, a small request with hostile
+/// batches could stall a shard for seconds.
 const SPARE_BYTES: usize = 16 << 20;
 
-/// What a topic asks of each record.
+/// A topic's requirements for each record.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RecordRules {
-    /// It keeps the last record of each key.
+    /// The topic is compacted, so every record needs a key.
     pub(super) needs_keys: bool,
-    /// None where the broker gives records their time.
+    /// `None` if the broker assigns the timestamps.
     pub(super) times: Option<TimeLimits>,
 }
 
-/// Judges the records of one batch after the other.
+/// Validates the records of one batch at a time.
 #[derive(Debug, Default)]
 pub(crate) struct RecordJudge {
     check: RecordCheck,
     sample: Sample,
-    /// When the last batch came, and what those that came then have left of [`SPARE_BYTES`].
+    /// When the last batch arrived, and how much of [`SPARE_BYTES`] the batches of that instant have left.
     spare: Option<(Mono, usize)>,
-    /// Keeps the records whose traces are recorded.
+    /// Selects the records whose traces are recorded.
     pub(super) sieve: Sieve,
 }
 
-/// What is wrong with a record that can be read.
+/// Why a readable record is invalid.
 #[derive(Clone, Copy, Debug)]
 enum Fault {
-    /// Consumers pass over records whose offset they have had.
+    /// The offset delta is wrong; consumers skip records whose offset they have already seen.
     Place {
         offset_delta: u32,
     },
@@ -53,27 +53,27 @@ enum Fault {
     Time(WrongTime),
 }
 
-/// Records that can be read and are not taken.
+/// The readable but rejected records of a batch.
 #[derive(Debug)]
 struct Refused {
     named: Vec<RefusedRecord>,
     named_max: usize,
     count: usize,
-    /// One of them at least has a time that the topic does not take.
+    /// At least one was rejected for its timestamp.
     by_time: bool,
 }
 
 impl RecordJudge {
-    /// Some keys of the batch that was judged last.
+    /// Returns a sample of the keys of the last validated batch.
     pub(crate) fn sample(&self) -> &Sample {
         &self.sample
     }
 
-    /// Reads over the records of a batch whose header and checksum are right, and that came at `now`. Gives the newest time among
-    /// them.
+    /// Validates the records of a batch that arrived at `now` and whose header and checksum are valid. Returns their largest timestamp.
     ///
     /// # Errors
-    /// When they are not what the header says, cannot be read, or some of them do not keep the rules: these are named.
+    /// Returns an error if the records do not match the header, cannot be read, or break the rules; the error lists those that break the
+    /// rules.
     pub(super) fn judge(
         &mut self,
         now: Mono,
@@ -97,7 +97,7 @@ impl RecordJudge {
         self.spare = Some((now, spare_bytes - taken_bytes.saturating_sub(usual_bytes).min(spare_bytes)));
         match newest {
             Ok(newest) => refused.into_error().map_or(Ok(newest), Err),
-            // Alone it may be taken.
+            // The batch may be accepted when it arrives alone.
             Err(_) if is_too_large && spare_bytes < SPARE_BYTES => Err(Reason::OverBudget.into()),
             Err(error) => Err(refuse_batch(error)),
         }
@@ -156,11 +156,11 @@ impl Refused {
     }
 }
 
-/// The border between what the batch format says and what clients are told.
+/// Converts a batch format error into the error reported to clients.
 pub(super) fn refuse_batch(error: BatchError) -> PartError {
     let code = match error {
         BatchError::Crc { .. } => Reason::CorruptBatch,
-        // Java's producer then sends its records in smaller batches.
+        // The Java producer then resends its records in smaller batches.
         BatchError::TooLarge { .. } | BatchError::Decompressed { .. } => Reason::MessageTooLarge,
 
         _ => Reason::InvalidBatch,

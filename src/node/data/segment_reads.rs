@@ -1,4 +1,4 @@
-//! What waits for segments to be read, and what becomes of it when they are.
+//! Starts segment reads for fetches, and routes completed reads to the requests that wait for them.
 
 use std::collections::BTreeMap;
 
@@ -15,28 +15,28 @@ use crate::host::components::ShardState;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::requests::{FetchReading, LocalFetch, Waiting, of_ticket, ticket};
 
-/// Set aside for a read at the least: what it gives is a batch, however little is wanted.
+/// The minimum memory reserved for a read, which returns a whole batch however little is requested.
 const SET_ASIDE_BYTES_MIN: usize = 1024 * 1024;
 
-/// Where a part of a fetch has met only batches without records.
+/// A part of a fetch whose read found only batches without records.
 struct Gap {
     number: RequestNumber,
     place: usize,
-    /// It begins behind them now.
+    /// The part, advanced past those batches.
     part: FetchPart,
     batches: Bytes,
     room: usize,
 }
 
 impl FetchReading {
-    /// What is set aside of the memory that may be lent, until it is known how much was found.
+    /// Returns the borrowable memory to reserve until the size of the result is known.
     fn set_aside_bytes(&self) -> usize {
         self.here.bytes_max.max(SET_ASIDE_BYTES_MIN)
     }
 }
 
 impl ShardHost {
-    /// Reads the given parts of a share out of segments, each its part of `room`, in bytes.
+    /// Reads the given parts of a sub-fetch from segments, dividing `room` bytes among them.
     pub(crate) fn read_segments(
         &mut self,
         here: LocalFetch,
@@ -55,7 +55,7 @@ impl ShardHost {
         for (place, part) in wanted {
             self.read_segment_for(number, place, part, room, effects);
         }
-        // Where no read has begun, no other call comes.
+        // If no read was started, no completion will follow.
         if let Some(reading) = self.take_read(number) {
             self.hand_over(&reading.here, &reading.found, effects);
         }
@@ -81,7 +81,7 @@ impl ShardHost {
         }
     }
 
-    /// A read has ended.
+    /// Handles a completed segment read.
     pub(crate) fn handle_segment_read(
         &mut self,
         now: Mono,
@@ -105,7 +105,7 @@ impl ShardHost {
                             reading.found.insert(place, Ok(shown));
                         }
                     }
-                    // Whether the offset is still there is asked before anything is answered.
+                    // The offset is validated again before the response is sent.
                     Ok(Found::Moved) => drop(reading.found.insert(place, Ok(Bytes::new()))),
                     Ok(other) => unreachable!("wanted batches and found {other:?}"),
                     Err(code) => drop(reading.found.insert(place, Err(code))),
@@ -123,14 +123,15 @@ impl ShardHost {
         }
     }
 
-    /// A part of a fetch goes on behind what compaction has left no record of.
+    /// Continues a part of a fetch after a range in which compaction left no records.
     fn read_behind(&mut self, gap: Gap, effects: &mut Effects<Mail>) {
         let Gap { number, place, part, batches, room } = gap;
         if self.state.lies_in_segment(&part) {
             return self.read_segment_for(number, place, part, room, effects);
         }
         let is_at_end = self.state.readable(&part).is_ok_and(|partition| part.bytes_in(partition, 1) == 0);
-        // Our own clients count on from such batches, and so learn that they have come to the end. Kafka's ask again, or read again what they had.
+        // Native clients advance past such batches and so learn that they are at the end. Kafka clients would fetch again, or reread what
+        // they had.
         if is_at_end
             && !part.from_leader
             && let Some(Waiting::FetchReading(reading)) = self.requests.get_mut(number)
@@ -146,12 +147,12 @@ impl ShardHost {
         } else if here.is_called_off() {
             self.serve_without_waiting(here, effects);
         } else {
-            // What follows the gaps lies in memory, or is still to come.
+            // The records after the gaps are in memory or not yet written.
             self.fetch_here(now, here, effects);
         }
     }
 
-    /// A share of a fetch all of whose reads have ended.
+    /// Removes and returns a sub-fetch if all its reads have completed.
     fn take_read(&mut self, number: RequestNumber) -> Option<FetchReading> {
         let is_over = matches!(self.requests.get_mut(number), Some(Waiting::FetchReading(reading)) if reading.missing == 0);
         let Some(Waiting::FetchReading(mut reading)) =
@@ -161,7 +162,7 @@ impl ShardHost {
         };
         self.data.lending.give_back(reading.set_aside_bytes());
         for (place, forgotten) in &reading.forgotten {
-            // It may have records of which nobody knows any more that they are aborted. Its reader asks again.
+            // The result may contain records that are no longer known to be aborted. Drop it; the reader fetches again.
             if self.state.last_forgotten(&reading.here.parts[*place].1) != *forgotten
                 && let Some(Ok(batches)) = reading.found.get_mut(place)
             {
@@ -173,7 +174,7 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// Whether the records that a part of a fetch wants next lie only in a segment.
+    /// Whether the next records for a part of a fetch are only in a segment.
     pub(crate) fn lies_in_segment(&self, part: &FetchPart) -> bool {
         self.readable(part).is_ok_and(|partition| part.offset < partition.end_for(part.isolation))
             && self.store.read(part.partition, part.offset, 0, false, &mut Vec::new()) == Ok(Read::InSegment)

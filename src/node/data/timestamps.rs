@@ -1,4 +1,4 @@
-//! Whether a topic takes records of a time: `message.timestamp.before.max.ms` and `message.timestamp.after.max.ms`.
+//! Validates record timestamps against `message.timestamp.before.max.ms` and `message.timestamp.after.max.ms`.
 
 use core::fmt;
 
@@ -6,7 +6,7 @@ use ringmain_metadata::config::TopicSettings;
 use ringmain_wire::batch::TimestampType;
 use ringmain_wire::ids::TimestampMs;
 
-/// How far the time that a producer gave a record may be from the broker's.
+/// How far a producer-assigned timestamp may be from the broker's clock.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TimeLimits {
     now: TimestampMs,
@@ -14,19 +14,19 @@ pub(super) struct TimeLimits {
     before_max_ms: u64,
 }
 
-/// The time of a record that is not taken.
+/// A rejected record timestamp.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct WrongTime {
     time: TimestampMs,
-    /// Of the broker's clock; negative if it is behind that.
+    /// How far it is ahead of the broker's clock; negative if it is behind.
     ahead_ms: i64,
-    /// The setting that says so, and its value.
+    /// The setting that it violates; `limit` is its value.
     key: &'static str,
     limit: u64,
 }
 
 impl TimeLimits {
-    /// Those of a topic at `now`; none where the broker gives records their time.
+    /// Returns a topic's limits at `now`, or `None` if the broker assigns the timestamps.
     pub(super) fn of(settings: &TopicSettings, now: TimestampMs) -> Option<Self> {
         let &TopicSettings { timestamp_type, timestamp_after_max_ms, timestamp_before_max_ms, .. } = settings;
         (timestamp_type == TimestampType::CreateTime).then_some(Self {
@@ -36,7 +36,7 @@ impl TimeLimits {
         })
     }
 
-    /// Why a record of that time is not taken. As in Kafka, one without a time is.
+    /// Returns why a timestamp is rejected, if it is. As in Kafka, a record without a timestamp is accepted.
     #[inline]
     pub(super) fn refuse(&self, time: TimestampMs) -> Option<WrongTime> {
         if time.get() < 0 {

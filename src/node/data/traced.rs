@@ -1,4 +1,4 @@
-//! What a shard that exports spans tells its [`Traces`] of batches and fetches. On any other shard each of these is one comparison.
+//! Reports batches and fetches to the [`Traces`] of a shard that exports spans. On any other shard, each hook costs one comparison.
 
 use bytes::Bytes;
 use ringmain_shard::partition::Partition;
@@ -14,24 +14,24 @@ use crate::host::ShardHost;
 use crate::traces::{self, Outlet, Progress, Traces};
 
 impl ShardHost {
-    /// Its spans go there, if anywhere.
+    /// Sets where the shard's spans are exported, if anywhere.
     pub fn set_traces(&mut self, outlet: Option<Outlet>) {
         self.traces = outlet.map(|outlet| Box::new(Traces::new(self.state.identity.shard, outlet)));
     }
 
-    /// The batches that are produced next have been on this node since then.
+    /// Sets the arrival time on this node of the batches that are produced next.
     pub(crate) fn trace_received(&mut self, received: Mono) {
         if let Some(traces) = &mut self.traces {
             traces.received = received;
         }
     }
 
-    /// What that was told last, for a batch that is put aside.
+    /// Returns the arrival time that was set last, for a batch that is deferred.
     pub(crate) fn traced_since(&self) -> Mono {
         self.traces.as_ref().map(|traces| traces.received).unwrap_or_default()
     }
 
-    /// [`produce_here`](Self::produce_here), and the sampled records of the batch are followed.
+    /// Calls [`produce_here`](Self::produce_here) and traces the batch's sampled records.
     pub(super) fn produce_traced(
         &mut self,
         now: Now,
@@ -69,13 +69,13 @@ impl ShardHost {
         begun
     }
 
-    /// Writes may have completed, here or on other nodes.
+    /// Updates the traces with writes that may have completed, here or on other nodes.
     pub(crate) fn trace_progress(&mut self, now: Mono) {
         let Some(traces) = &mut self.traces else { return };
         traces.handle_progress(now, |partition| {
             let log = self.state.store.partition(partition)?;
             Some(if log.is_replicated() {
-                // What a later leader commits at that offset may be something else.
+                // A later leader may commit different records at that offset.
                 let replicated = log.is_led_here().then(|| log.high_watermark());
                 Progress { written: log.durable().offset, replicated }
             } else {
@@ -84,14 +84,14 @@ impl ShardHost {
         });
     }
 
-    /// It is known what became of a batch.
+    /// Records the result of a batch.
     pub(crate) fn trace_settled(&mut self, now: Mono, ticket: Ticket, result: &Result<Appended, PartError>) {
         if let Some(traces) = &mut self.traces {
             traces.handle_settled(now, ticket, result.as_ref().copied().map_err(|error| error.reason));
         }
     }
 
-    /// A fetch is given these batches of a partition.
+    /// Records that a fetch returned these batches of a partition.
     pub(super) fn trace_fetched(&mut self, part: &FetchPart, batches: &[Bytes]) {
         if let Some(traces) = &mut self.traces
             && !batches.is_empty()
@@ -100,7 +100,7 @@ impl ShardHost {
         }
     }
 
-    /// What became of its spans.
+    /// Returns the shard's span counters.
     pub(crate) fn trace_counters(&self) -> impl Iterator<Item = Counter> {
         let counters = self.traces.iter().flat_map(|traces| traces.counters());
         counters.map(|(name, value)| Counter { name: name.to_owned(), value })

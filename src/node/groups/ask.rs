@@ -1,4 +1,4 @@
-//! Questions about groups: from a client's shard to their coordinators, and the answers back.
+//! Routes group requests from a client's shard to their coordinators, and the responses back.
 
 use bytes::Bytes;
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
@@ -27,42 +27,42 @@ use crate::host::requester::Requester;
 use crate::host::requests::Waiting;
 use crate::native;
 
-/// How much is asked about several groups before anything else happens, in steps.
+/// The work, in steps, that a multi-group request may do immediately.
 const FIRST_STEPS: usize = 64;
 
-/// Answers that somebody waits for.
+/// The coordinator responses that a client request is waiting for.
 #[derive(Debug)]
 pub(crate) enum GroupGather {
-    /// To one question; from another node it comes as a frame for the client.
+    /// The response to a single request. From another node it arrives as a complete frame for the client.
     One { reply: Reply, original: Option<Original>, change: PendingChange },
-    /// To one for each of several groups.
+    /// One response for each of several groups.
     Several(SeveralAnswers),
     /// A list, from all coordinators.
     List(GroupList),
 }
 
-/// A native request as its client has put it.
+/// A native request as the client sent it.
 #[derive(Clone, Debug)]
 pub(crate) struct Original {
     pub(crate) form: native::Form,
     pub(crate) body: Bytes,
 }
 
-/// Questions that a log is needed for which is not there yet.
+/// Requests that need the offsets topic, which does not exist yet.
 #[derive(Debug, Default)]
 pub(super) struct TopicCreation {
     pub(super) questions: Vec<(RequestNumber, u32, Request)>,
-    /// A client looks for a coordinator, of whom it is told once there is a log.
+    /// A client is looking for a coordinator, which can only be named once the topic exists.
     pub(super) is_wanted: bool,
-    /// The controller was asked to create the topic.
+    /// The controller has been asked to create the topic.
     pub(super) is_asked: bool,
-    /// It has answered.
+    /// The controller has responded.
     pub(super) is_decided: bool,
 }
 
 impl ShardHost {
-    /// Asks a coordinator for a client of this shard, wherever it is. One on another node is asked only where there is an `original`:
-    /// Kafka's clients go there themselves.
+    /// Sends a request of a client of this shard to its coordinator. It is forwarded to another node only if there is an `original`,
+    /// because Kafka clients contact the coordinator's node themselves.
     pub(crate) fn ask_group(
         &mut self,
         now: Now,
@@ -86,7 +86,7 @@ impl ShardHost {
         Flow::Next
     }
 
-    /// The same about one group, where the answer has its place already.
+    /// Like `ask_group`, for a single group whose response slot is already reserved.
     pub(crate) fn ask_group_for(
         &mut self,
         now: Now,
@@ -100,7 +100,8 @@ impl ShardHost {
         self.route_question(now, number, 0, request, effects);
     }
 
-    /// A marker is committed in a partition of this shard that keeps groups. Who waits under `number` is told when they know of it.
+    /// Passes a marker that is committed in one of this shard's offsets partitions to its coordinator. The request waiting under `number`
+    /// completes once the marker is applied.
     pub(crate) fn tell_groups_of_marker(
         &mut self,
         now: Now,
@@ -113,7 +114,7 @@ impl ShardHost {
         self.ask_coordinator(now, Asker::Marker(number), Some(partition), ask, effects);
     }
 
-    /// Asks about several groups for a client of this shard: what `form` says.
+    /// Starts a multi-group request for a client of this shard. `form` specifies the groups.
     pub(crate) fn ask_about_groups(
         &mut self,
         now: Now,
@@ -130,13 +131,13 @@ impl ShardHost {
             && !several.has_asked_all()
             && let Some(connection) = self.clients.connections.get_mut(&from.connection)
         {
-            // What follows may be meant to come behind all of it.
+            // Later requests on the connection may have to be ordered after all of these.
             connection.wait_for(key);
         }
         Flow::Next
     }
 
-    /// Sends a question to where its group is coordinated.
+    /// Routes a request to the coordinator of its group.
     pub(super) fn route_question(
         &mut self,
         now: Now,
@@ -146,15 +147,15 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         let Some(topic) = self.state.catalog.by_name(OFFSETS_TOPIC) else {
-            // Metadata may be behind without this node knowing it, and who is told of no offsets reads all records again: the controller
-            // has to say whether there is a log.
+            // This node's metadata may be stale without it knowing, and a consumer that gets no offsets reads all records again. So the
+            // controller has to confirm whether the offsets topic exists.
             if request.begins_group() || request.wants_stable() && self.state.cluster.is_some() {
                 self.groups.topic_creation.questions.push((number, place, request));
             } else if self.state.may_lack_topics() {
-                // There may be a log, of which this node has not heard.
+                // The offsets topic may exist without this node knowing it.
                 self.handle_group_answer(number, place, request.refuse(GroupError::NotCoordinator));
             } else {
-                // Where there is no log there are no groups, and asking about them makes none.
+                // Without the offsets topic there are no groups, and this request creates none.
                 let mut nobody = Coordinator::new(now, self.groups.settings.clone(), 0);
                 nobody.handle(now, Ticket(0), request, &self.judge());
                 let (_, answer) = nobody.poll_answer().expect("nothing has to be written for that");
@@ -170,7 +171,7 @@ impl ShardHost {
         self.ask_shard(now, self.state.owner(id), (number, place), Some(id.index), request, effects);
     }
 
-    /// Asks the coordinators of a shard of this node.
+    /// Sends a request to the coordinators of a shard of this node.
     pub(super) fn ask_shard(
         &mut self,
         now: Now,
@@ -188,7 +189,7 @@ impl ShardHost {
         }
     }
 
-    /// Asks a coordinator of this shard, or all of them.
+    /// Passes a request to one coordinator of this shard, or to all of them if `partition` is `None`.
     pub(super) fn ask_now(
         &mut self,
         now: Now,
@@ -208,7 +209,7 @@ impl ShardHost {
         };
         self.take_seats(now);
         if self.groups.seats.get(&partition).is_some_and(Seat::is_loading) {
-            // An empty partition is read at once.
+            // An empty partition finishes loading immediately.
             self.poll_seat(now, partition, effects);
         }
         let may_lack_topics = self.state.may_lack_topics();
@@ -217,7 +218,7 @@ impl ShardHost {
             && may_lack_topics
             && commit.offsets.iter().any(|offset| !topics.has(&offset.topic, offset.partition))
         {
-            // Consumers give up when they are told that there is no such partition.
+            // Consumers fail permanently if they are told that the partition does not exist.
             self.answer_asker(asker, ask.refuse(GroupError::Loading));
             return;
         }
@@ -243,7 +244,7 @@ impl ShardHost {
         self.groups.touched.insert(partition);
     }
 
-    /// Sends an answer to the shard that asked.
+    /// Sends a response to the sender of the request.
     pub(super) fn answer_asker(&mut self, asker: Asker, answer: Answer) {
         let (shard, request, place) = match asker {
             Asker::Shard { shard, request, place } => (shard, request, place),
@@ -264,7 +265,7 @@ impl ShardHost {
         }
     }
 
-    /// A coordinator has answered.
+    /// Handles a coordinator's response.
     pub(super) fn handle_group_answer(&mut self, number: RequestNumber, place: u32, answer: Answer) {
         let judge = Judge::new(&self.state.catalog, self.access.login_desk.logins.demand);
         match (self.requests.get_mut(number), answer) {
@@ -289,7 +290,7 @@ impl ShardHost {
         }
     }
 
-    /// The same for a frame from a coordinator on another node.
+    /// Handles a response frame from a coordinator on another node.
     pub(super) fn handle_answer_from_elsewhere(&mut self, number: RequestNumber, place: u32, frame: Bytes) {
         if let Some(Waiting::Groups(GroupGather::List(list))) = self.requests.get_mut(number) {
             list.handle_frame(place, &frame);
@@ -302,7 +303,7 @@ impl ShardHost {
         }
     }
 
-    /// A request as its client has put it, if another node may be asked.
+    /// Returns the request as the client sent it, if it may be forwarded to another node.
     pub(super) fn original(&mut self, number: RequestNumber) -> Option<Original> {
         match self.requests.get_mut(number) {
             Some(Waiting::Groups(GroupGather::One { original, .. })) => original.clone(),

@@ -1,4 +1,4 @@
-//! Which requests about groups go into the audit log, and what their responses say about the outcome.
+//! Determines which group requests go into the audit log, and derives their outcome from their responses.
 
 use ringmain_access::audit::Description;
 use ringmain_coordinators::groups::{Answer, CommitOffset, CommitOffsets, GroupError, Leaving, Request};
@@ -7,7 +7,7 @@ use ringmain_wire::native::groups::{GroupResponse, GroupResults};
 
 use crate::host::audit::{Audit, Outcome, PendingChange, quoted};
 
-/// What a request changes, apart from a member's own participation and progress.
+/// Describes what a request changes, apart from a member's own participation and progress.
 pub(super) fn describe(request: &Request) -> Option<Description> {
     match request {
         Request::Commit(commit) | Request::CommitInTransaction(_, commit) => describe_commit(commit),
@@ -34,7 +34,7 @@ pub(super) fn describe(request: &Request) -> Option<Description> {
     }
 }
 
-/// The audit description of a commit from outside the group, which is how offsets are reset.
+/// Returns the audit description of a commit from outside the group, which is how offsets are reset.
 pub(crate) fn describe_commit(commit: &CommitOffsets) -> Option<Description> {
     let offset = |it: &CommitOffset| format!("{}/{} to {}", quoted(&it.topic), it.partition, it.offset);
     (commit.from.generation < 0).then(|| {
@@ -43,7 +43,7 @@ pub(crate) fn describe_commit(commit: &CommitOffsets) -> Option<Description> {
     })
 }
 
-/// Logs a change that a coordinator of this node has answered.
+/// Logs a change that a coordinator of this node has responded to.
 pub(super) fn finish(audit: &mut Audit, change: PendingChange, answer: &Answer) {
     let of_error = |error: &GroupError| outcome(error.kafka_code().cast_unsigned());
     let of_result =
@@ -58,7 +58,7 @@ pub(super) fn finish(audit: &mut Audit, change: PendingChange, answer: &Answer) 
     }
 }
 
-/// Logs a change that a coordinator on another node has answered with a frame for a native client.
+/// Logs a change that a coordinator on another node has responded to with a frame for a native client.
 pub(super) fn finish_remote(audit: &mut Audit, change: PendingChange, response: &[u8]) {
     if !change.is_logged() {
         return;
@@ -76,7 +76,7 @@ pub(super) fn finish_remote(audit: &mut Audit, change: PendingChange, response: 
     }
 }
 
-/// Both protocols use Kafka's error codes for groups.
+/// Maps an error code to an outcome. Both protocols use Kafka's error codes for groups.
 fn outcome(code: u16) -> Outcome {
     // A coordinator that is replaced, or whose write times out, may have stored the change.
     let in_doubt = [GroupError::NotCoordinator, GroupError::Unavailable];

@@ -1,5 +1,5 @@
-//! Offsets that consumers go on from are told only when the coordinator is known to be the newest. One that was replaced a moment ago has
-//! older ones, and a service would do again what its transactions have committed since.
+//! Holds back offsets that consumers resume from until the coordinator has confirmed that it is still the leader. A coordinator that has
+//! just been replaced has stale offsets, and an application would redo work that its transactions have committed since.
 
 use ringmain_coordinators::groups::{Answer, GroupError, TopicOffsets};
 use ringmain_shard::time::Mono;
@@ -9,18 +9,18 @@ use super::Asker;
 use crate::cluster::certainty::Released;
 use crate::host::ShardHost;
 
-/// Offsets, and who has asked for them.
+/// Fetched offsets and the sender of the request.
 pub(super) type Told = (Asker, Vec<TopicOffsets>);
 
 impl ShardHost {
-    /// Tells offsets of a group that is kept in that partition, as soon as that is known to be led here still.
+    /// Responds with the offsets of a group stored in partition `id`, as soon as this node's leadership of it is confirmed.
     pub(super) fn answer_when_certain(&mut self, now: Mono, id: PartitionId, told: Told) {
         let released =
             self.groups.uncertain.hold(now, self.state.cluster.as_mut(), &self.state.store, id, told);
         self.tell_offsets(released);
     }
 
-    /// Gives the answers that have waited enough.
+    /// Sends the held responses whose wait is over.
     pub(super) fn poll_uncertain_offsets(&mut self, now: Mono) {
         let released = self.groups.uncertain.release(
             now,

@@ -1,4 +1,4 @@
-//! Groups that another node coordinates: it is asked in the words of the client, whose answer comes back as it is.
+//! Handles groups that another node coordinates: the client's request is forwarded verbatim, and the response is relayed unchanged.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -24,23 +24,25 @@ use crate::host::requests::Waiting;
 use crate::native;
 use crate::peer::{Kind, Peer, PeerFrame, encode};
 
-/// How long another node may take to answer what waits for no member.
+/// How long another node may take to respond to a request that does not wait for members.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
-/// The same where members wait for each other. Who is told to look elsewhere joins again, and waits on.
+/// How long another node may take to respond if members wait for each other. A member that is redirected after that rejoins and keeps
+/// waiting.
 const MEMBERS_COME_WITHIN: Duration = Duration::from_secs(5 * 60);
 
-/// Who waits for the answer of coordinators on another node.
+/// A request that waits for the response of coordinators on another node.
 #[derive(Debug)]
 pub(crate) struct WaitingForGroup {
-    /// The request, and the place in it.
+    /// The request, and the position within it.
     request: RequestNumber,
     place: u32,
-    /// What the client hears if no answer comes.
+    /// The response for the client if the other node does not respond.
     otherwise: Answer,
 }
 
 impl ShardHost {
-    /// Asks another node if that coordinates the group in this partition. Whether its answer comes from there, or is that there is none.
+    /// Forwards a request if another node coordinates the groups of `partition`. Returns whether the request was forwarded or rejected
+    /// here.
     pub(super) fn ask_other_node(
         &mut self,
         now: Now,
@@ -62,18 +64,19 @@ impl ShardHost {
         let reads_late =
             self.state.cluster.as_ref().is_some_and(|cluster| cluster.replicas.reads_late(now.mono));
         if changes_offsets && reads_late {
-            // Its client may have gone on through another node meanwhile, and this would take the group back. If not, it asks again.
+            // The client may have continued through another node meanwhile, and this request would roll the group back. If it has not, it
+            // retries.
             self.handle_group_answer(number, 0, request.refuse(GroupError::NotCoordinator));
             return true;
         }
         match self.state.led_elsewhere(partition) {
             Ok(Some(peer)) => self.ask_there(now, (number, 0), peer, &original, request),
-            // A coordinator of this node says that it is none.
+            // Let this node respond that it is not the coordinator.
             _ => false,
         }
     }
 
-    /// Asks all other nodes for the groups that they coordinate.
+    /// Requests from all other nodes the groups that they coordinate.
     pub(super) fn ask_others_for_list(&mut self, now: Now, number: RequestNumber, original: &Original) {
         let peers = self.state.other_coordinators();
         let Some(Waiting::Groups(GroupGather::List(list))) = self.requests.get_mut(number) else { return };
@@ -113,7 +116,7 @@ impl ShardHost {
         true
     }
 
-    /// Another node's client asks about a group of this node.
+    /// Handles a request that another node has forwarded for a group of this node.
     pub(crate) fn handle_group_asked(
         &mut self,
         now: Now,
@@ -124,7 +127,7 @@ impl ShardHost {
         let Ok(AskGroup { request, api, correlation }) = frame::decode(frame.body) else { return };
         let ask = Api::from_number(api).and_then(|api| native::group_question(api, frame.payload).ok()?);
         let Some(ask) = ask else {
-            // In words of a later version.
+            // The request is from a later version.
             return self.state.answer_other_node(from, request, Bytes::new());
         };
         let form = native::Form::new(api, correlation);
@@ -138,18 +141,18 @@ impl ShardHost {
                 let partition = ask.group().map(|group| PartitionIndex(partition_of(group, partitions)));
                 self.ask_coordinator(now, asker, partition, ask, effects);
             }
-            // The topic is new, and this node has not heard of it.
+            // The offsets topic is new, and this node does not know it yet.
             (ask, None) => self.answer_asker(asker, ask.refuse(GroupError::NotCoordinator)),
         }
     }
 
-    /// Another node has answered.
+    /// Handles the response of another node.
     pub(crate) fn handle_group_answered(&mut self, frame: &PeerFrame<'_>) {
         let Ok(GroupAnswered { request }) = frame::decode(frame.body) else { return };
         self.handle_relayed(request, Relayed::Group(frame.keep(frame.payload)));
     }
 
-    /// The same of a request of this shard.
+    /// Handles another node's response to a request of this shard.
     pub(crate) fn handle_group_told(&mut self, request: u64, answer: Bytes) {
         let is_group = |request: &RemoteRequest| matches!(request, RemoteRequest::Group(_));
         let asked = self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_group));
@@ -161,7 +164,7 @@ impl ShardHost {
         }
     }
 
-    /// Another node says nothing, or nothing that fits: the client looks for another coordinator.
+    /// Handles a missing or invalid response of another node: the client is told to look for another coordinator.
     pub(crate) fn handle_group_unanswered(&mut self, waiting: WaitingForGroup) {
         let WaitingForGroup { request, place, otherwise } = waiting;
         self.handle_group_answer(request, place, otherwise);
@@ -169,7 +172,7 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// The shards of other nodes that coordinate groups.
+    /// Returns the shards of other nodes that coordinate groups.
     fn other_coordinators(&self) -> Result<BTreeSet<Peer>, GroupError> {
         let partitions =
             self.catalog.by_name(OFFSETS_TOPIC).into_iter().flat_map(|topic| topic.partition_ids());
@@ -177,12 +180,12 @@ impl ShardState {
         leaders.filter_map(Result::transpose).collect()
     }
 
-    /// Sends the frame for a client back to the node that it has asked.
+    /// Sends a client's response frame back to the node that forwarded its request.
     pub(super) fn answer_other_node(&mut self, peer: Peer, request: u64, frame: Bytes) {
         let Some(links) = &mut self.links else { return };
         let body = GroupAnswered { request };
         if links.send(peer, encode(Kind::GroupAnswered, &body, [frame])).is_err() {
-            // Where the way back is lost, the other node has given the question up; where it is full, its client asks again.
+            // If the link is lost, the other node has abandoned the request. If it is full, the client retries.
             let _ = links.send(peer, encode(Kind::GroupAnswered, &body, []));
         }
     }

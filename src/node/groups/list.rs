@@ -1,6 +1,6 @@
-//! A list of all groups: each shard tells its own ones part by part, by name, and what has come is merged in between.
+//! Lists all groups: each shard returns its own in pages sorted by name, and the pages are merged as they arrive.
 //!
-//! There may be any number of them, and a group is told as it is when its part is made.
+//! There may be any number of groups. Each is reported in the state it has when its page is built.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -24,20 +24,20 @@ use crate::host::requests::Waiting;
 use crate::native;
 use crate::peer::Peer;
 
-/// Groups that a shard tells at once.
+/// The number of groups that a shard returns per page.
 const GROUPS_AT_ONCE: usize = 500;
-/// Groups that are merged in a step.
+/// The number of groups merged in one step.
 const GROUPS_A_STEP: usize = 4;
 
-/// Lists that are made for one connection at a time. It is read no further before there is room for the next one.
+/// The maximum number of concurrent listings per connection. At the limit, the connection is not read until one completes.
 const LISTS_MAX: usize = 4;
 
-/// How many lists are made for each connection.
+/// The number of listings in progress for each connection.
 #[derive(Debug, Default)]
 pub(super) struct Lists(BTreeMap<ConnectionId, usize>);
 
 impl Lists {
-    /// Whether there is room for a further one, which begins then.
+    /// Registers a new listing if the connection is below its limit, and returns whether it was.
     pub(super) fn begin(&mut self, connection: ConnectionId) -> bool {
         let lists = self.0.entry(connection).or_default();
         let has_room = *lists < LISTS_MAX;
@@ -45,7 +45,7 @@ impl Lists {
         has_room
     }
 
-    /// One is made. Whether another one may have waited for that.
+    /// Unregisters a completed listing. Returns whether another one may have been waiting for it.
     fn end(&mut self, connection: ConnectionId) -> bool {
         let Entry::Occupied(mut lists) = self.0.entry(connection) else { return false };
         let was_full = *lists.get() == LISTS_MAX;
@@ -57,7 +57,7 @@ impl Lists {
     }
 }
 
-/// Who reads a list.
+/// The recipient of a listing.
 #[derive(Debug)]
 pub(super) enum Reader {
     /// A client of this shard.
@@ -66,32 +66,32 @@ pub(super) enum Reader {
     Node { peer: Peer, request: u64, form: native::Form },
 }
 
-/// A list in the making.
+/// A listing in progress.
 #[derive(Debug)]
 pub(crate) struct GroupList {
     reader: Reader,
     prefix: String,
     sources: Vec<Source>,
-    /// Why there is no list.
+    /// The error that has failed the listing.
     error: Option<GroupError>,
-    /// What readers of the native protocol are told; for Kafka's it is written as it comes.
+    /// The groups merged so far for the native protocol. For Kafka they are encoded as they arrive.
     told: Vec<GroupListing>,
-    /// It goes on when there is time.
+    /// The listing is queued to continue when there is time.
     is_in_line: bool,
 }
 
-/// A shard of this node, which is asked for one part after the other; or one of another node, which tells all at once.
+/// A source of groups: a shard of this node, which is queried page by page, or a shard of another node, which returns all at once.
 #[derive(Debug)]
 struct Source {
     shard: Option<ShardId>,
     state: State,
-    /// What has come and is not told yet, by name.
+    /// The groups received and not yet merged, sorted by name.
     groups: VecDeque<Listed>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 enum State {
-    /// The next part is to be asked for: behind that group.
+    /// The next page has to be requested, starting after this group.
     ToAsk(Option<Name>),
     Asked,
     Over,
@@ -113,7 +113,7 @@ impl Listed {
 }
 
 impl GroupList {
-    /// Of these shards of this node.
+    /// Creates a listing of the groups on these shards of this node.
     pub(super) fn new(reader: Reader, prefix: String, shards: impl Iterator<Item = ShardId>) -> Self {
         let source =
             |shard| Source { shard: Some(shard), state: State::ToAsk(None), groups: VecDeque::new() };
@@ -121,20 +121,20 @@ impl GroupList {
         Self { reader, prefix, sources, error: None, told: Vec::new(), is_in_line: false }
     }
 
-    /// A shard of another node is asked, too. Gives the place of its answer.
+    /// Adds a shard of another node as a source. Returns the position of its response.
     pub(super) fn expect_other(&mut self) -> u32 {
         self.sources.push(Source { shard: None, state: State::Asked, groups: VecDeque::new() });
         self.sources.len() as u32 - 1
     }
 
-    /// There is no list; whoever was asked still answers.
+    /// Fails the listing. Outstanding requests still get their responses.
     pub(super) fn fail(&mut self, error: GroupError) {
         self.error.get_or_insert(error);
         self.told.clear();
         self.sources.iter_mut().for_each(|source| source.groups.clear());
     }
 
-    /// The next part of a shard's groups.
+    /// Handles the next page of a shard's groups.
     pub(super) fn handle_part(&mut self, place: u32, part: Result<Vec<GroupSummary>, GroupError>) {
         let source = &mut self.sources[place as usize];
         source.state = State::Over;
@@ -149,7 +149,7 @@ impl GroupList {
         }
     }
 
-    /// All groups that a shard of another node coordinates, as a frame for the client.
+    /// Handles all groups that a shard of another node coordinates, encoded as a frame for the client.
     pub(super) fn handle_frame(&mut self, place: u32, frame: &Bytes) {
         let source = &mut self.sources[place as usize];
         source.state = State::Over;
@@ -162,7 +162,7 @@ impl GroupList {
         }
     }
 
-    /// Tells what has come, by name, as far as that is allowed, and of the groups those that `shows` names.
+    /// Merges the received groups in name order as far as the allowance permits, keeping those that `shows` accepts.
     pub(super) fn merge(&mut self, left: &mut Allowance, shows: impl Fn(&str) -> bool) {
         while left.is_left() && self.can_tell() {
             left.spend(1);
@@ -180,7 +180,7 @@ impl GroupList {
         }
     }
 
-    /// Whether the next group by name is known.
+    /// Returns whether the next group in name order is known.
     fn can_tell(&self) -> bool {
         let is_known = |source: &Source| source.state == State::Over || !source.groups.is_empty();
         self.sources.iter().all(is_known) && self.sources.iter().any(|source| !source.groups.is_empty())
@@ -190,7 +190,7 @@ impl GroupList {
         match (&mut self.reader, group) {
             (Reader::Client(Reply { form: Form::Kafka(form), .. }), Listed::Here(group)) => form.list(&group),
             (_, group) => {
-                // One that moves may be told of by both of its coordinators.
+                // A group that is moving may be reported by both of its coordinators.
                 if self.told.last().is_none_or(|last| last.group != group.name()) {
                     self.told.push(match group {
                         Listed::Here(group) => native::listed(group),
@@ -201,7 +201,7 @@ impl GroupList {
         }
     }
 
-    /// The next parts to ask for, each with its place and the shard that knows it.
+    /// Returns the requests for the next pages, each with its position and target shard.
     pub(super) fn poll_questions(&mut self) -> Vec<(u32, ShardId, Request)> {
         let mut questions = Vec::new();
         let sources = (0..).zip(&mut self.sources).filter(|_| self.error.is_none());
@@ -215,19 +215,19 @@ impl GroupList {
         questions
     }
 
-    /// Gets in line if it waits for nobody, and is not there yet.
+    /// Marks the listing as queued if it can make progress and is not queued yet. Returns whether the caller has to enqueue it.
     pub(super) fn get_in_line(&mut self) -> bool {
         let is_to_ask = |source: &Source| source.groups.is_empty() && matches!(source.state, State::ToAsk(_));
         let can_go_on = self.can_tell() || self.error.is_none() && self.sources.iter().any(is_to_ask);
         can_go_on && !core::mem::replace(&mut self.is_in_line, true)
     }
 
-    /// It is its turn.
+    /// Marks the listing as no longer queued.
     pub(super) fn leave_line(&mut self) {
         self.is_in_line = false;
     }
 
-    /// Whether all is told, or nothing will be, and nobody owes an answer.
+    /// Returns whether the listing has completed or failed, and no response is outstanding.
     pub(super) fn is_over(&self) -> bool {
         let is_over = |source: &Source| match source.state {
             State::Asked => false,
@@ -239,7 +239,7 @@ impl GroupList {
 }
 
 impl ShardHost {
-    /// Begins a list of all groups; for another node's client of those that are coordinated here. Other nodes are asked only where there is
+    /// Starts listing all groups or, for another node's client, those coordinated on this shard. Other nodes are queried only if there is
     /// an `original`.
     pub(super) fn begin_list(
         &mut self,
@@ -250,7 +250,7 @@ impl ShardHost {
     ) {
         let has_log = self.state.catalog.by_name(OFFSETS_TOPIC).is_some();
         let shards = match reader {
-            // Where there is no log there are no groups.
+            // Without the offsets topic there are no groups.
             _ if !has_log => 0..0,
             Reader::Client(_) => 0..self.state.identity.shards,
             Reader::Node { .. } => self.state.identity.shard.get()..self.state.identity.shard.get() + 1,
@@ -263,7 +263,7 @@ impl ShardHost {
         self.settle_answers(number);
     }
 
-    /// Goes on with a list: tells what has come, and asks for what follows.
+    /// Continues a listing: merges the received pages and requests the next ones.
     pub(super) fn go_on_with_list(
         &mut self,
         now: Now,
@@ -275,7 +275,7 @@ impl ShardHost {
         list.leave_line();
         let judge = Judge::new(&self.state.catalog, self.access.login_desk.logins.demand);
         match &list.reader {
-            // Whoever asks for its client leaves out what that one may not see.
+            // The forwarding node filters out what its client may not see.
             Reader::Node { .. } => list.merge(left, |_| true),
             Reader::Client(reply) => match self.clients.connections.get(&reply.key.connection) {
                 Some(connection) => {
@@ -283,7 +283,7 @@ impl ShardHost {
                     let sees_all = judge.shows(client, Resource::CLUSTER);
                     list.merge(left, |group| sees_all || judge.shows(client, Resource::group(group)));
                 }
-                // It goes nowhere.
+                // The client has disconnected.
                 None => {
                     list.fail(GroupError::Unavailable);
                     list.merge(left, |_| false);
@@ -295,7 +295,7 @@ impl ShardHost {
         }
     }
 
-    /// A list is made, or cannot be.
+    /// Sends the result of a completed or failed listing.
     pub(super) fn finish_list(&mut self, list: GroupList) {
         let told = list.error.map_or(Ok(list.told), Err);
         match list.reader {
@@ -311,7 +311,7 @@ impl ShardHost {
         }
     }
 
-    /// The next groups that are coordinated here, by name.
+    /// Returns the next page of the groups coordinated on this shard, in name order.
     pub(super) fn list_here(&self, list: &ListGroups) -> Result<Vec<GroupSummary>, GroupError> {
         let mut next = BTreeMap::new();
         for seat in self.groups.seats.values() {

@@ -1,8 +1,8 @@
-//! Coordinators on their shards: who asks them, where their partitions are, and what carries on in between.
+//! Hosts group coordinators on a shard: routes requests to them, tracks their partitions and drives their background work.
 //!
-//! A client's shard finds the partition of `__consumer_offsets` that keeps a group, asks the shard that owns it, and answers
-//! its client when all answers are there. The owner has a [`Seat`] for each such partition: it reads the partition from its
-//! start, then its coordinator serves.
+//! A client's shard finds the partition of `__consumer_offsets` that stores a group, sends a request to the shard that owns it, and
+//! responds to the client once all responses have arrived. The owner has a [`Seat`] for each such partition: it loads the partition from
+//! its start, and then its coordinator serves requests.
 
 mod ask;
 pub(crate) mod audit;
@@ -46,59 +46,59 @@ use crate::peer::Peer;
 pub(crate) use self::ask::{GroupGather, Original};
 pub use self::post::GroupPost;
 
-/// Memory that the groups of one shard may take, in bytes. At the limit members, groups and offsets are refused that are
-/// new.
+/// The memory that the groups of one shard may use, in bytes. At the limit, new members, groups and offsets are rejected.
 const GROUPS_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// Topics of which it is remembered when they were deleted last.
+/// The maximum number of topic names whose last deletion is remembered.
 const DELETIONS_MAX: usize = 1_000;
-/// Topics of one name that are remembered as deleted.
+/// The maximum number of deleted topics that are remembered per name.
 const NAMESAKES_MAX: usize = 16;
 
-/// Groups have another coordinator by then if they lose theirs.
+/// The time within which groups get a new coordinator after losing theirs.
 const TAKEN_OVER_WITHIN_MS: i64 = 60_000;
 
-/// Who asked a coordinator of this shard.
+/// The sender of a request to a coordinator of this shard.
 #[derive(Clone, Copy, Debug)]
 enum Asker {
-    /// A shard of this node, for that place in a request of its own.
+    /// A shard of this node, for the given position in one of its own requests.
     Shard { shard: ShardId, request: RequestNumber, place: u32 },
-    /// One of another node, for a client that expects its answer in this form.
+    /// A shard of another node, for a client that expects its response in this form.
     Node { peer: Peer, request: u64, form: native::Form },
-    /// Whoever has had a marker written, under that number.
+    /// The writer of a transaction marker, which waits under this number.
     Marker(u64),
 }
 
-/// The groups' side of one shard.
+/// The consumer group state of one shard.
 #[derive(Debug)]
 pub(crate) struct Groups {
     settings: GroupSettings,
     seed: u64,
     seats: BTreeMap<PartitionIndex, Seat>,
-    /// Seats that may have something to do.
+    /// The coordinator slots that may have work to do.
     touched: BTreeSet<PartitionIndex>,
-    /// When a coordinator wants to be told the time.
+    /// The earliest deadline of any coordinator.
     deadline: Option<Mono>,
-    /// With whether they want offsets to go on from.
+    /// The sender of each open request, and whether it wants stable offsets to resume from.
     askers: BTreeMap<Ticket, (Asker, bool)>,
     uncertain: Uncertain<Told>,
     tickets: u64,
     post: Post<GroupPost>,
     lists: Lists,
-    /// What waits for its part of a turn.
+    /// Work that waits for its share of an iteration.
     pieces: Pieces,
-    /// What became of appends, and who waits for it.
+    /// Append results that have not been passed to their coordinators yet.
     settled: Vec<(SeatId, AppendNumber, Result<(), Reason>)>,
-    /// With the times at which they were decided, if that was not just now.
+    /// Topic changes to pass to the coordinators, each with the time of its decision unless that was just now.
     topic_changes: Vec<(TopicChange, Option<TimestampMs>)>,
-    /// Which topics of a name were deleted, and when the last one was: a coordinator that begins later may find what was committed for
-    /// them.
+    /// For each topic name: the ids of the deleted topics and the time of the last deletion. A coordinator that starts later may still find
+    /// offsets for them.
     deletions: BTreeMap<String, (Vec<TopicId>, TimestampMs)>,
-    /// Topics that have grown lately, and when: whoever coordinated then may not have written down where new partitions begin.
+    /// Topics that have recently gained partitions, and when. The coordinator at that time may not have logged the start offsets of the new
+    /// partitions.
     growths: Vec<(TimestampMs, TopicChange)>,
-    /// Partitions may have come, or be led by others than before.
+    /// Partitions may have been created or may have changed leaders.
     has_moved: bool,
-    /// Seats whose partitions may have a marker that nobody will tell them of: they are read anew.
+    /// Slots whose partitions may contain a marker that will never be reported to them. They are reloaded.
     outdated: BTreeSet<PartitionIndex>,
     seats_opened: u64,
     topic_creation: TopicCreation,
@@ -106,13 +106,13 @@ pub(crate) struct Groups {
 }
 
 impl Groups {
-    /// People may know of other topics than before.
+    /// Handles an ACL change, which may change the topics that users can see.
     fn handle_permissions(&mut self) {
         let coordinators = self.seats.values_mut().filter_map(Seat::coordinator);
         coordinators.for_each(Coordinator::handle_permissions);
     }
 
-    /// Ids of members follow from `seed`, which no other start may have.
+    /// Creates the state of a shard. Member ids are derived from `seed`, which must be unique to this run.
     pub(crate) fn new(shards: u16, shard: ShardId, seed: u64) -> Self {
         Self {
             settings: GroupSettings::default(),
@@ -138,9 +138,9 @@ impl Groups {
         }
     }
 
-    /// When it has something to do by itself.
+    /// Returns when the groups next have work of their own to do.
     pub(crate) fn deadline(&self) -> Option<Mono> {
-        // What has come behind its part of a turn does not wait until something else happens.
+        // Work that arrived after the groups' part of an iteration must not wait for another event.
         let has_news = self.has_moved
             || self.topic_creation.is_decided
             || !self.has_passed_all_on()
@@ -150,23 +150,23 @@ impl Groups {
         if self.is_closing { None } else { deadlines.into_iter().flatten().min() }
     }
 
-    /// How they are coordinated.
+    /// Returns the group settings.
     pub(crate) fn settings(&self) -> &GroupSettings {
         &self.settings
     }
 
-    /// Its memory.
+    /// Returns the groups' memory usage.
     pub(crate) fn memory(&self) -> MemoryOwner {
         let bytes = self.seats.values().map(Seat::held_bytes).sum();
         MemoryOwner { name: "groups", bytes, bytes_max: Some(GROUPS_BYTES_MAX) }
     }
 
-    /// Groups that have their coordinators here.
+    /// Returns the number of groups coordinated on this shard.
     pub(crate) fn count(&self) -> usize {
         self.seats.values().map(Seat::groups).sum()
     }
 
-    /// Something that a coordinator has appended is durable, or cannot be.
+    /// Records that a coordinator's append is durable or has failed.
     pub(crate) fn note_appended(
         &mut self,
         seat: SeatId,
@@ -176,23 +176,23 @@ impl Groups {
         self.settled.push((seat, number, result.map(drop)));
     }
 
-    /// The topic that groups are kept in is needed, if it is not there yet.
+    /// Requests the creation of the offsets topic, if it does not exist yet.
     pub(crate) fn want_topic(&mut self) {
         self.topic_creation.is_wanted = true;
     }
 
-    /// Whether that is about to happen.
+    /// Returns whether the offsets topic is about to be created.
     pub(crate) fn is_topic_wanted(&self) -> bool {
         self.topic_creation.is_wanted || self.topic_creation.is_asked
     }
 
-    /// Partitions have come, or are led by others than before.
+    /// Records that partitions have been created or have changed leaders.
     pub(crate) fn note_moved(&mut self) {
         self.has_moved = true;
     }
 
-    /// A marker may be in the log although the groups of that partition have not heard of it. A coordinator sends its own until they have;
-    /// an operator's second one finds nothing open, and is not written.
+    /// Handles a marker that may be in the log without the partition's groups knowing of it. A transaction coordinator resends its markers
+    /// until they do. An operator's second marker would find no open transaction and would not be written, so the partition is reloaded.
     pub(crate) fn note_missed(&mut self, partition: PartitionIndex, marker: &Marker) {
         if marker.position().is_none() {
             self.outdated.insert(partition);
@@ -200,7 +200,7 @@ impl Groups {
         }
     }
 
-    /// Keeps a change in mind for coordinators that begin later.
+    /// Remembers a topic change for coordinators that start later.
     fn remember(&mut self, now: Now, change: &TopicChange, at: TimestampMs) {
         match change {
             TopicChange::Created { .. } => {}
@@ -218,7 +218,7 @@ impl Groups {
         }
     }
 
-    /// Topics that have grown lately.
+    /// Returns the topics that have recently gained partitions.
     fn grown_lately(&self, now: Now) -> impl Iterator<Item = &TopicChange> {
         self.growths.iter().filter(move |&&(at, _)| is_late(now, at)).map(|(_, change)| change)
     }
@@ -238,23 +238,23 @@ impl Groups {
         }
     }
 
-    /// The seat of that name, if it has not been given up since.
+    /// Returns the slot with this id, unless it has been closed since.
     fn seat(&mut self, id: SeatId) -> Option<&mut Seat> {
         self.seats.get_mut(&id.partition).filter(|seat| seat.id() == id)
     }
 
-    /// The next seed for ids of members.
+    /// Returns the next seed for member ids.
     fn draw_seed(&mut self) -> u64 {
         self.seed = self.seed.wrapping_add(SEED_STEP);
         self.seed
     }
 
-    /// An id for a member that has none and is to have one before it is known.
+    /// Generates an id for a member that needs one before it reaches its coordinator.
     fn draw_member_id(&mut self, client: &str) -> String {
         MemberIds::new(self.draw_seed()).make(client).to_string()
     }
 
-    /// Whether coordinators have been told all that has happened.
+    /// Returns whether all append results and topic changes have been passed to the coordinators.
     fn has_passed_all_on(&self) -> bool {
         self.settled.is_empty() && self.topic_changes.is_empty()
     }
@@ -266,12 +266,12 @@ impl Groups {
     }
 }
 
-/// Whether a coordinator that begins now may be the first to hear of what happened then.
+/// Returns whether a coordinator that starts now may be the first to learn of an event at time `at`.
 fn is_late(now: Now, at: TimestampMs) -> bool {
     at.get() > now.wall.get().saturating_sub(TAKEN_OVER_WITHIN_MS)
 }
 
-/// What clients are told when the log does not take something.
+/// Returns the error for clients when an append to the log fails.
 fn refusal(code: Reason) -> GroupError {
     match code {
         Reason::MessageTooLarge => GroupError::TooLarge,
@@ -282,18 +282,18 @@ fn refusal(code: Reason) -> GroupError {
 }
 
 impl ShardHost {
-    /// How groups are coordinated from now on.
+    /// Sets the group settings to use from now on.
     pub fn set_group_settings(&mut self, settings: GroupSettings) {
         self.groups.settings = settings;
     }
 
-    /// An id for a member of the consumer protocol that leaves it to the broker.
+    /// Generates an id for a consumer protocol member that leaves the choice to the broker.
     pub(crate) fn draw_member_id(&mut self, client: &str) -> String {
         self.groups.draw_member_id(client)
     }
 
-    /// Topics are about to change: coordinators hear of what concerns committed offsets. That was decided `at` some time, if not now; at 0
-    /// if nobody has written down when, as earlier versions did not.
+    /// Notifies the coordinators of a metadata change that is about to be applied, if it affects committed offsets. `at` is the time of the
+    /// decision: `None` for now, and 0 if it was not logged, as in earlier versions.
     pub(crate) fn tell_groups(&mut self, change: &Change, at: Option<TimestampMs>) {
         let change = match change {
             Change::DeleteTopic { id } => {
@@ -328,7 +328,7 @@ impl ShardHost {
         self.groups.topic_changes.extend(change.map(|change| (change, at)));
     }
 
-    /// Lets coordinators go on. What they append leaves with the log group of this turn.
+    /// Drives the coordinators. Their appends are written with this iteration's commit group.
     pub(crate) fn poll_groups(&mut self, now: Now, effects: &mut Effects<Mail>) {
         if !self.life.is_serving() && !self.groups.is_closing {
             self.dismiss_groups(now, effects);
@@ -336,7 +336,7 @@ impl ShardHost {
         self.take_seats(now);
         self.poll_offsets_topic(now, effects);
         self.answer_who_waits(now, effects);
-        // Whoever stops leaves nothing for another turn.
+        // During shutdown, leave no work for another iteration.
         let steps = if self.groups.is_closing { usize::MAX } else { self.clients.turns.steps() };
         let (mut left, mut left_for_answers) = (Allowance::new(steps), Allowance::new(steps));
         loop {
@@ -346,7 +346,7 @@ impl ShardHost {
                 for partition in touched {
                     self.poll_seat(now, partition, effects);
                 }
-                // Whoever stops does nothing more in time: what is due then would stay so.
+                // Timers are not handled during shutdown, so an expired one would stay due forever.
                 let seats = self.groups.seats.values().filter(|_| !self.groups.is_closing);
                 self.groups.deadline = seats.filter_map(Seat::deadline).min();
             }
@@ -359,12 +359,12 @@ impl ShardHost {
         self.poll_group_post(effects);
     }
 
-    /// Tells coordinators what has happened.
+    /// Passes append results and topic changes to the coordinators.
     fn pass_on(&mut self, now: Now) {
         for (seat, number, result) in core::mem::take(&mut self.groups.settled) {
             if let Some(coordinator) = self.groups.seat(seat).and_then(Seat::coordinator) {
                 match result {
-                    // The disk is full: it is stored once there is room.
+                    // The disk is full: the batch will be stored once there is free space.
                     Err(Reason::TimedOut) => coordinator.handle_timed_out(now, number),
                     result => coordinator.handle_appended(now, number, result.map_err(refusal)),
                 }

@@ -1,4 +1,4 @@
-//! What coordinators of a shard do in pieces, turn by turn, so that clients who ask much of them hold nobody else up.
+//! Spreads the work of a shard's coordinators over event loop iterations, so that demanding clients do not stall others.
 
 use std::collections::VecDeque;
 
@@ -17,25 +17,25 @@ use crate::host::permissions::Judge;
 use crate::host::reply::Reply;
 use crate::host::requests::Waiting;
 
-/// Requests are answered for so many steps in any turn, also where others make turns long: members who are not heard would be taken for
-/// gone.
+/// The minimum number of steps per iteration for handling requests, even if other work makes iterations long. Otherwise members would
+/// expire because their heartbeats are not handled.
 const REQUEST_STEPS_MIN: usize = 200;
 
-/// What it takes to put one question of many, beside its answer.
+/// The cost, in steps, of sending one request of a multi-group request, excluding its response.
 const QUESTION_STEPS: usize = 2;
 
-/// What waits for its part of a turn.
+/// The work that waits for its share of an iteration.
 #[derive(Debug)]
 pub(super) struct Pieces {
-    /// Requests that have come when as many were answered as one turn has time for, oldest first.
+    /// Requests that arrived after the iteration's allowance was used up, oldest first.
     asked: VecDeque<(Asker, Option<PartitionIndex>, Request)>,
-    /// For further requests.
+    /// The allowance for further requests.
     left: Allowance,
-    /// For reading partitions whose coordinators are to begin.
+    /// The allowance for loading the partitions of new coordinators.
     left_for_loading: Allowance,
-    /// Requests about many groups that go on, in their turn.
+    /// The queue of multi-group requests that can continue.
     going: VecDeque<RequestNumber>,
-    /// Coordinators that have something to go on with, in their turn.
+    /// The queue of coordinators that have pending work.
     busy: VecDeque<PartitionIndex>,
 }
 
@@ -51,13 +51,13 @@ impl Pieces {
         !self.asked.is_empty() || !self.going.is_empty() || !self.busy.is_empty()
     }
 
-    /// There is time for further requests, as turns have so many steps for what can wait.
+    /// Renews the allowances, given the number of steps that an iteration has for deferrable work.
     fn renew(&mut self, steps: usize) {
         self.left = Allowance::new(steps.max(REQUEST_STEPS_MIN));
         self.left_for_loading = Allowance::new(steps);
     }
 
-    /// Whether more is read in this turn of what coordinators begin with.
+    /// Returns whether loading may continue in this iteration.
     pub(super) fn can_load(&self) -> bool {
         self.left_for_loading.is_left()
     }
@@ -66,12 +66,12 @@ impl Pieces {
         self.left_for_loading.spend(steps);
     }
 
-    /// A coordinator has answered, which may have taken much of what was left.
+    /// Deducts the cost of a coordinator's response, which may be large.
     pub(super) fn note_answer(&mut self, answer: &Answer) {
         self.left.spend(answer.steps());
     }
 
-    /// A seat was polled.
+    /// Queues a slot that has just been polled if it has pending work.
     pub(super) fn note(&mut self, partition: PartitionIndex, seat: &Seat) {
         if seat.has_work() && !self.busy.contains(&partition) {
             self.busy.push_back(partition);
@@ -80,7 +80,7 @@ impl Pieces {
 }
 
 impl ShardHost {
-    /// Asks a coordinator of this shard, or all of them: now, or in a later turn if this one has answered enough.
+    /// Passes a request to one coordinator of this shard or to all: now, or in a later iteration if this one's allowance is used up.
     pub(super) fn ask_coordinator(
         &mut self,
         now: Now,
@@ -98,10 +98,10 @@ impl ShardHost {
         }
     }
 
-    /// Answers requests that have waited. What is left after that is for those that come until the next turn ends.
+    /// Handles the queued requests. The remaining allowance is for requests that arrive before the end of the next iteration.
     pub(super) fn answer_who_waits(&mut self, now: Now, effects: &mut Effects<Mail>) {
         self.groups.pieces.renew(self.clients.turns.steps());
-        // Where the shard stops all are refused at once.
+        // During shutdown, all requests are rejected immediately.
         while (self.groups.pieces.left.is_left() || self.groups.is_closing)
             && let Some((asker, partition, ask)) = self.groups.pieces.asked.pop_front()
         {
@@ -110,7 +110,7 @@ impl ShardHost {
         }
     }
 
-    /// Puts the next questions of a request about several groups.
+    /// Sends the next per-group requests of a multi-group request.
     pub(super) fn put_questions(
         &mut self,
         now: Now,
@@ -134,7 +134,7 @@ impl ShardHost {
         self.settle_answers(number);
     }
 
-    /// Begins the audit line of one question of a request about several groups.
+    /// Begins the audit line for one group of a multi-group request.
     fn audit_question(&mut self, number: RequestNumber, place: u32, question: &Request) {
         let Some(Waiting::Groups(GroupGather::Several(several))) = self.requests.get(number) else { return };
         let change = PendingChange::begin(self, &several.from, || audit::describe(question));
@@ -143,7 +143,7 @@ impl ShardHost {
         }
     }
 
-    /// Why the client of a request about several groups may not ask that.
+    /// Returns an error if the client of a multi-group request is not authorized for this per-group request.
     fn refuse_question(&self, number: RequestNumber, question: &Request) -> Option<GroupError> {
         let Some(Waiting::Groups(GroupGather::Several(several))) = self.requests.get(number) else {
             return None;
@@ -151,7 +151,7 @@ impl ShardHost {
         several.reply().form.refuse_group_question(self, question)
     }
 
-    /// Answers a request about many groups if all is told, or lets it go on in its turn if it can.
+    /// Responds to a multi-group request if it is complete, or queues it if it can continue.
     pub(super) fn settle_answers(&mut self, number: RequestNumber) {
         let Some(Waiting::Groups(gather)) = self.requests.get_mut(number) else { return };
         let (is_over, gets_in_line) = match gather {
@@ -174,7 +174,7 @@ impl ShardHost {
         }
     }
 
-    /// Lets the next request about many groups go on. Whether there was one, and time for it.
+    /// Continues the next queued multi-group request. Returns whether there was one, and time for it.
     pub(super) fn go_on_with_answers(
         &mut self,
         now: Now,
@@ -197,13 +197,13 @@ impl ShardHost {
                 self.go_on_with_list(now, number, left, effects);
                 self.settle_answers(number);
             }
-            // All is told.
+            // The request has already completed.
             _ => {}
         }
         true
     }
 
-    /// Lets the next coordinator go on that has something to go on with. Whether there was one, and time for it.
+    /// Continues the work of the next busy coordinator. Returns whether there was one, and time for it.
     pub(super) fn work_for_groups(&mut self, now: Now, left: &mut Allowance) -> bool {
         if !left.is_left() {
             return false;

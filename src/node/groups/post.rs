@@ -1,5 +1,5 @@
-//! What shards tell each other about groups, in letters: members wait for each other, so none of their requests may wait for
-//! room.
+//! Cross-shard messages about groups. They are batched in envelopes: members wait for each other, so none of their requests may wait for
+//! mailbox capacity.
 
 use ringmain_coordinators::groups::{Answer, Request};
 use ringmain_shard::effect::{Effect, Effects};
@@ -11,40 +11,40 @@ use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::post::Letter;
 
-/// One line of a letter between shards.
+/// One message in an envelope between shards.
 #[derive(Debug)]
 pub enum GroupPost {
-    /// To the shard of a coordinator.
+    /// A request to the shard of a coordinator.
     Ask {
-        /// The sender's request,
+        /// The sender's request.
         request: RequestNumber,
-        /// and the place in it.
+        /// The position within the sender's request.
         place: u32,
-        /// Which coordinator; all of the shard's if none is named.
+        /// The coordinator's partition, or `None` for all coordinators of the shard.
         partition: Option<PartitionIndex>,
-        /// What to ask.
+        /// The request for the coordinator.
         ask: Request,
     },
-    /// Back from there.
+    /// The response from the coordinator's shard.
     Answer {
-        /// The request,
+        /// The request that this responds to.
         request: RequestNumber,
-        /// and the place in it.
+        /// The position within that request.
         place: u32,
-        /// The answer.
+        /// The coordinator's response.
         answer: Answer,
     },
 }
 
 impl ShardHost {
-    /// Sends what is to be said.
+    /// Sends the queued messages.
     pub(super) fn poll_group_post(&mut self, effects: &mut Effects<Mail>) {
         for (to, letter) in self.groups.post.poll_letters() {
             effects.push(Effect::Mail { to, mail: Mail::Groups { letter } });
         }
     }
 
-    /// A letter has come.
+    /// Handles an envelope from another shard.
     pub(crate) fn handle_group_post(
         &mut self,
         now: Now,

@@ -1,4 +1,5 @@
-//! One partition of `__consumer_offsets` on the shard that owns it: read from its start, then served.
+//! The coordinator slot for one partition of `__consumer_offsets` on the shard that owns it: loads the partition from its start, then
+//! serves its groups.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -24,40 +25,41 @@ use crate::host::mail::Mail;
 use crate::host::permissions::Judge;
 use crate::host::requests::{Waiting, ticket};
 
-/// Read of a partition in one go: what else the shard does goes on in between.
+/// The number of bytes read from a partition at a time. The shard's other work runs in between.
 const CHUNK_BYTES: usize = 256 * 1024;
-/// Records of it that are taken between two looks at how much time there is,
+/// The number of records loaded between checks of the allowance.
 const RECORDS_AT_ONCE: usize = 32;
-/// what that costs for each of them,
+/// The cost, in steps, of loading one record.
 const RECORD_STEPS: usize = 3;
-/// and what it costs to let a group begin.
+/// The cost, in steps, of restoring one group.
 const GROUP_STEPS: usize = 5;
-/// How long a batch waits for room in the log before it is refused: as long as those of producers.
+/// How long a batch waits for capacity in the log before it is rejected. Producers' batches wait equally long.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// A node that takes groups over may hear of topics later than of their offsets: it takes none for gone before this.
+/// A node that takes over groups may learn of topics later than of their offsets, so it considers no topic deleted before this time has
+/// passed.
 const METADATA_COMES_WITHIN: Duration = Duration::from_secs(60);
-/// Between two attempts.
+/// The delay between two attempts.
 const RETRY_AFTER: Duration = Duration::from_millis(5);
 
-/// Names a seat for as long as it is taken: what was begun for it means nothing to the next one.
+/// Identifies one tenure of a slot, so that operations started for it are ignored by the next one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SeatId {
     pub(super) partition: PartitionIndex,
     pub(super) number: u64,
 }
 
-/// A partition that is led here, and whoever answers for its groups.
+/// A coordinator slot: a partition led by this shard, and the coordinator of its groups.
 #[derive(Debug)]
 pub(super) struct Seat {
     id: SeatId,
-    /// The reign under which it was taken.
+    /// The leader epoch in which the slot was opened.
     epoch: LeaderEpoch,
     state: State,
-    /// Batches that the log had no room for, or that stand behind such a one.
+    /// Batches that the log had no capacity for, and those queued behind them.
     backlog: VecDeque<Held>,
-    /// When to go on by itself.
+    /// When to poll the slot again.
     resume: Option<Mono>,
-    /// When to look for offsets of topics that are gone.
+    /// When to look for offsets of deleted topics.
     topics_checked_at: Option<Mono>,
 }
 
@@ -68,17 +70,17 @@ enum State {
         loading: Loading,
         /// The first record that has not been read.
         next: Option<Offset>,
-        /// Where the partition ended when reading began. What stands before that is of coordinators of before, and all of it counts
-        /// once it is committed.
+        /// The partition's end when loading began. The records before it come from previous coordinators, and all of them apply once they
+        /// are committed.
         end: Option<Offset>,
         /// A segment is being read.
         is_waiting: bool,
-        /// It could not be for want of descriptors or memory, and is read again in a while.
+        /// A segment read has failed for lack of file descriptors or memory and will be retried shortly.
         is_put_off: bool,
-        /// What topics have gone through since: the coordinator is told when it begins.
+        /// The topic changes since loading began, which are passed to the coordinator when it starts.
         changes: Vec<TopicChange>,
         untaken: Untaken,
-        /// Has some of the groups, once all is taken.
+        /// The coordinator that groups are being restored into, once all records are loaded.
         coordinator: Option<Box<Coordinator>>,
     },
     Serving(Box<Coordinator>),
@@ -86,23 +88,23 @@ enum State {
     Failed,
 }
 
-/// Batches that were read and are not taken yet.
+/// Batches that have been read but not applied yet.
 #[derive(Debug, Default)]
 struct Untaken {
     pieces: VecDeque<Bytes>,
-    /// So many records of the first one are.
+    /// The number of records of the first batch that have been applied.
     records: usize,
 }
 
 #[derive(Debug)]
 struct Held {
     append: Append,
-    /// When it is refused.
+    /// When the batch is rejected.
     until: Mono,
 }
 
 impl Seat {
-    /// Nothing is read yet.
+    /// Creates a slot that has not loaded anything yet.
     pub(super) fn new(id: SeatId, epoch: LeaderEpoch) -> Self {
         let state = State::Loading {
             loading: Loading::default(),
@@ -125,7 +127,7 @@ impl Seat {
         self.epoch
     }
 
-    /// Another node or shard answers from now on: answers for everybody who waits here.
+    /// Closes the slot because another node or shard takes over. Returns the responses for all waiting requests.
     pub(super) fn give_up(self, now: Now) -> Vec<(Ticket, Answer)> {
         match self.state {
             State::Serving(coordinator) => coordinator.close(now),
@@ -133,7 +135,7 @@ impl Seat {
         }
     }
 
-    /// Who answers, once everything is read.
+    /// Returns the coordinator, once loading is complete.
     pub(super) fn coordinator(&mut self) -> Option<&mut Coordinator> {
         match &mut self.state {
             State::Serving(coordinator) => Some(coordinator),
@@ -141,7 +143,7 @@ impl Seat {
         }
     }
 
-    /// The same to look at; or why there is nobody.
+    /// Returns a shared reference to the coordinator, or the reason why there is none.
     pub(super) fn serving(&self) -> Result<&Coordinator, GroupError> {
         match &self.state {
             State::Serving(coordinator) => Ok(coordinator),
@@ -154,7 +156,7 @@ impl Seat {
         matches!(self.state, State::Loading { .. })
     }
 
-    /// A topic has come, gone or grown.
+    /// Handles the creation, deletion or growth of a topic.
     pub(super) fn handle_topic(&mut self, now: Now, change: &TopicChange) {
         match &mut self.state {
             State::Loading { changes, .. } => changes.push(change.clone()),
@@ -171,7 +173,7 @@ impl Seat {
         self.serving().map_or(0, Coordinator::groups)
     }
 
-    /// Whether its coordinator goes on with something when there is time.
+    /// Returns whether the coordinator has pending work.
     pub(super) fn has_work(&self) -> bool {
         self.serving().is_ok_and(Coordinator::has_work)
     }
@@ -183,11 +185,11 @@ impl Seat {
 }
 
 impl ShardHost {
-    /// Lets the coordinator of a partition go on, or whoever reads for it.
+    /// Drives the coordinator of a partition, or its loading.
     pub(super) fn poll_seat(&mut self, now: Now, index: PartitionIndex, effects: &mut Effects<Mail>) {
         let Some(topic) = self.state.catalog.by_name(OFFSETS_TOPIC) else { return };
         let id = PartitionId::new(topic.id, index);
-        // Taken out while the shard works for it.
+        // The slot is removed from the map while the shard works on it.
         let Some(mut seat) = self.groups.seats.remove(&index) else { return };
         seat.resume = None;
         if !self.groups.is_closing {
@@ -216,7 +218,7 @@ impl ShardHost {
         self.groups.seats.insert(index, seat);
     }
 
-    /// A segment was read for a seat that is being filled.
+    /// Handles a completed segment read for a slot that is loading.
     pub(crate) fn handle_groups_read(&mut self, id: SeatId, result: Result<Found, Reason>) {
         let index = id.partition;
         self.groups.touched.insert(index);
@@ -225,7 +227,7 @@ impl ShardHost {
         *is_waiting = false;
         match result {
             Ok(Found::Batches(bytes)) => untaken.pieces.push_back(bytes),
-            // Asked for again.
+            // The read is retried.
             Ok(Found::Moved) => {}
             Ok(other) => unreachable!("wanted batches and found {other:?}"),
             Err(Reason::OverBudget) => *is_put_off = true,
@@ -233,7 +235,7 @@ impl ShardHost {
         }
     }
 
-    /// Reads on in a partition, and lets its coordinator begin behind its last record.
+    /// Continues loading a partition, and starts its coordinator after the last record.
     fn load(&mut self, now: Now, id: PartitionId, seat: &mut Seat, effects: &mut Effects<Mail>) {
         seat.take(id.index, &mut self.groups.pieces);
         let State::Loading { loading, next, end, is_waiting, is_put_off, untaken, coordinator, .. } =
@@ -322,7 +324,7 @@ impl ShardHost {
         seat.state = State::Serving(coordinator);
     }
 
-    /// Gives the log what there is room for. Whether something may have come of that.
+    /// Appends as many batches as the log has capacity for. Returns whether any has failed, which may have produced further work.
     fn append_groups(&mut self, now: Now, id: PartitionId, seat: &mut Seat) -> bool {
         let State::Serving(coordinator) = &mut seat.state else { return false };
         while let Some(append) = coordinator.poll_append() {
@@ -361,7 +363,8 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// A topic may have gone after its offsets were kept and before that was written down.
+    /// Deletes offsets of unknown topics, once that check is due. A topic may have been deleted without its offsets' tombstones being
+    /// logged.
     fn forget_topics(&self, now: Now, seat: &mut Seat) {
         if seat.topics_checked_at.take_if(|at| *at <= now.mono).is_none() {
             return;
@@ -375,7 +378,7 @@ impl ShardState {
 }
 
 impl Seat {
-    /// Takes what was read, as far as there is time for that.
+    /// Applies the batches that have been read, as far as the allowance permits.
     fn take(&mut self, index: PartitionIndex, time: &mut Pieces) {
         let State::Loading { loading, next, untaken: Untaken { pieces, records }, .. } = &mut self.state
         else {

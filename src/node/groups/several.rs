@@ -1,7 +1,7 @@
-//! A request about several groups, as tools make them about all there are: one question for each, and an answer that is written as
-//! coordinators answer.
+//! Tracks a multi-group request, which tools send for all groups: one coordinator request per group, and a response that is encoded as the
+//! coordinators respond.
 //!
-//! Only so many questions are under way at a time: others are heard in between, and little waits to be written.
+//! The number of requests in flight is limited, so that other clients are served in between and few responses wait to be encoded.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,26 +12,26 @@ use crate::host::permissions::Judge;
 use crate::host::reply::Reply;
 use crate::host::requester::Requester;
 
-/// Questions of one request that are under way at a time.
+/// The maximum number of per-group requests in flight for one client request.
 const UNDER_WAY_MAX: usize = 256;
 
-/// Answers that one client waits for together.
+/// The coordinator responses that one client request is waiting for.
 #[derive(Debug)]
 pub(crate) struct SeveralAnswers {
     pub(super) from: Requester,
     reply: Reply,
-    /// The audit lines of questions under way, by their position.
+    /// The audit lines of the requests in flight, by position.
     pub(super) changes: BTreeMap<u32, PendingChange>,
-    /// What has come back, and is told once all before it is: of the questions that were put, from `told` on.
+    /// The responses to the requests from position `told` on. Each is encoded once all earlier ones have been.
     answers: VecDeque<Option<Answer>>,
     told: u32,
     has_asked_all: bool,
-    /// It goes on when there is time.
+    /// The request is queued to continue when there is time.
     is_in_line: bool,
 }
 
 impl SeveralAnswers {
-    /// The form of the reply knows the questions.
+    /// Starts a multi-group request. The form of `reply` supplies the per-group requests.
     pub(super) fn new(from: Requester, reply: Reply) -> Self {
         Self {
             from,
@@ -52,7 +52,7 @@ impl SeveralAnswers {
         self.reply
     }
 
-    /// The next question, with its place.
+    /// Returns the next per-group request and its position.
     pub(super) fn poll_question(&mut self) -> Option<(u32, Request)> {
         if self.has_asked_all || self.answers.len() == UNDER_WAY_MAX {
             return None;
@@ -70,12 +70,12 @@ impl SeveralAnswers {
         self.changes.remove(&place).unwrap_or_default()
     }
 
-    /// Asks nothing more: its client has gone.
+    /// Stops sending requests, because the client has disconnected.
     pub(super) fn give_up(&mut self) {
         self.has_asked_all = true;
     }
 
-    /// An answer has come. The client is told what it may see of it.
+    /// Handles a coordinator's response. The client gets only what it is authorized to see.
     pub(super) fn handle_answer(&mut self, place: u32, answer: Answer, judge: Judge<'_>) {
         self.answers[(place - self.told) as usize] = Some(answer);
         while let Some(answer) = self.answers.pop_front_if(|answer| answer.is_some()).flatten() {
@@ -84,23 +84,23 @@ impl SeveralAnswers {
         }
     }
 
-    /// Whether all is told.
+    /// Returns whether all responses have been encoded.
     pub(super) fn is_over(&self) -> bool {
         self.has_asked_all && self.answers.is_empty()
     }
 
-    /// Whether all questions were put.
+    /// Returns whether all per-group requests have been sent.
     pub(super) fn has_asked_all(&self) -> bool {
         self.has_asked_all
     }
 
-    /// Gets in line if further questions can be put, and it is not there yet.
+    /// Marks the request as queued if it can send more and is not queued yet. Returns whether the caller has to enqueue it.
     pub(super) fn get_in_line(&mut self) -> bool {
         let can_go_on = !self.has_asked_all && self.answers.len() < UNDER_WAY_MAX;
         can_go_on && !core::mem::replace(&mut self.is_in_line, true)
     }
 
-    /// It is its turn.
+    /// Marks the request as no longer queued.
     pub(super) fn leave_line(&mut self) {
         self.is_in_line = false;
     }

@@ -1,5 +1,4 @@
-//! The topic that groups are kept in: created when the first group begins, read when the shard starts, given up when it
-//! stops.
+//! Manages the offsets topic: it is created with the first group, loaded when the shard starts, and released when it stops.
 
 use ringmain_access::internal_topics::{OFFSETS_TOPIC, is_internal};
 use ringmain_access::permissions::{Caller, Operation, Resource};
@@ -43,13 +42,13 @@ impl Topics for Judge<'_> {
 }
 
 impl ShardHost {
-    /// Takes up the partitions that are led here now, and gives up those that are not any more.
+    /// Opens slots for the partitions that this shard now leads, and closes those it no longer leads.
     pub(super) fn take_seats(&mut self, now: Now) {
         if !core::mem::take(&mut self.groups.has_moved) {
             return;
         }
         let Some(topic) = self.state.catalog.by_name(OFFSETS_TOPIC) else {
-            // There is none yet, or this node has given up all topics.
+            // The topic does not exist yet, or this node has dropped all topics.
             let seats = core::mem::take(&mut self.groups.seats);
             return seats.into_values().for_each(|seat| self.give_up_seat(now, seat));
         };
@@ -86,7 +85,7 @@ impl ShardHost {
         }
     }
 
-    /// Asks for the topic if somebody needs it.
+    /// Requests the creation of the offsets topic if it is needed.
     pub(super) fn poll_offsets_topic(&mut self, now: Now, effects: &mut Effects<Mail>) {
         if self.groups.topic_creation.is_decided {
             self.end_topic_creation(now, effects);
@@ -107,7 +106,7 @@ impl ShardHost {
         }
     }
 
-    /// The topic was created, or cannot be.
+    /// Handles the controller's decision on creating the offsets topic.
     pub(crate) fn handle_offsets_topic(&mut self, decision: &Decision) {
         self.groups.topic_creation.is_asked = false;
         self.groups.topic_creation.is_decided = true;
@@ -118,10 +117,10 @@ impl ShardHost {
         }
     }
 
-    /// Goes on with what waited for the topic.
+    /// Resumes the requests that were waiting for the topic.
     fn end_topic_creation(&mut self, now: Now, effects: &mut Effects<Mail>) {
         self.groups.topic_creation.is_decided = false;
-        // Another shard may have asked for it at the same time, and been told first.
+        // Another shard may have created the topic concurrently and received its decision first.
         let is_there = self.state.catalog.by_name(OFFSETS_TOPIC).is_some();
         for (number, place, request) in core::mem::take(&mut self.groups.topic_creation.questions) {
             if is_there {
@@ -132,7 +131,8 @@ impl ShardHost {
         }
     }
 
-    /// The shard stops: members that wait for each other are told to look elsewhere; what is being written is finished.
+    /// Prepares for shutdown: members that are waiting for each other are told to find another coordinator. Appends in flight still
+    /// complete.
     pub(super) fn dismiss_groups(&mut self, now: Now, effects: &mut Effects<Mail>) {
         self.groups.is_closing = true;
         for (&index, seat) in &mut self.groups.seats {
@@ -149,7 +149,7 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// Why there is no topic after that decision. Where another shard or node has asked for it at the same time, there is one.
+    /// Returns why the topic does not exist after this decision. It does exist if another shard or node created it concurrently.
     pub(super) fn lacks_offsets_topic<'a>(&self, decision: &'a Decision) -> Option<&'a str> {
         let refusal = decision.as_ref().err()?;
         self.catalog.by_name(OFFSETS_TOPIC).is_none().then_some(refusal.message.as_str())

@@ -1,4 +1,4 @@
-//! Answers of clients, as bytes that are sent from where they are.
+//! Responses to clients, represented as byte slices that are sent without copying.
 
 use bytes::Bytes;
 use ringmain_shard::event::ConnectionId;
@@ -9,30 +9,30 @@ use super::connection::AnswerKey;
 use super::stages::ProduceTimes;
 use crate::host::components::Clients;
 
-/// A piece of an answer, and the shard that has lent its memory.
+/// A slice of a response, and the shard that owns its memory.
 #[derive(Clone, Debug)]
 pub struct Segment {
     /// The bytes.
     pub bytes: Bytes,
-    /// Whose records they are; `None` for bytes that were made for this answer.
+    /// The shard whose records these are; `None` for bytes that were encoded for this response.
     pub owner: Option<ShardId>,
-    /// Of the produce request that it answers.
+    /// The timings of the produce request that this responds to.
     pub times: Option<ProduceTimes>,
 }
 
 impl Segment {
-    /// Bytes that were made for an answer.
+    /// Creates a segment from bytes that were encoded for a response.
     pub const fn made(bytes: Bytes) -> Self {
         Self { bytes, owner: None, times: None }
     }
 }
 
-/// An answer.
+/// A response to a client.
 #[derive(Clone, Debug)]
 pub enum Answer {
-    /// Bytes that were made for it.
+    /// A single buffer that was encoded for this response.
     Made(Segment),
-    /// Pieces that follow each other.
+    /// A sequence of slices.
     Gathered(Vec<Segment>),
 }
 
@@ -58,7 +58,7 @@ impl Answer {
 }
 
 impl ShardHost {
-    /// Answers a request.
+    /// Responds to a request.
     pub(crate) fn answer(&mut self, key: AnswerKey, segments: Vec<Segment>) {
         match self.clients.connections.get_mut(&key.connection) {
             Some(connection) => {
@@ -76,12 +76,12 @@ impl ShardHost {
 }
 
 impl Clients {
-    /// Answers with bytes of this shard.
+    /// Responds with bytes that this shard owns.
     pub(crate) fn answer_own(&mut self, key: AnswerKey, bytes: Bytes) {
         self.answer_timed(key, bytes, None);
     }
 
-    /// The same, and with `times` what is left of a produce request is measured.
+    /// Responds with bytes that this shard owns. If `times` is given, the remaining stages of the produce request are measured.
     pub(crate) fn answer_timed(&mut self, key: AnswerKey, bytes: Bytes, times: Option<ProduceTimes>) {
         if let Some(connection) = self.connections.get_mut(&key.connection) {
             if connection.answer(key, Answer::Made(Segment { bytes, owner: None, times })) {
@@ -91,7 +91,7 @@ impl Clients {
         }
     }
 
-    /// Answers the request that is being looked at.
+    /// Responds immediately to the request that is being processed.
     pub(crate) fn answer_at_once(&mut self, id: ConnectionId, bytes: Bytes) {
         if let Some(connection) = self.connections.get_mut(&id) {
             let key = connection.reserve_answer();

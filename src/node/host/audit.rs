@@ -1,4 +1,4 @@
-//! The audit log: what clients were refused (this file), and what they have changed (`changes`). Repeats are counted, not repeated.
+//! The audit log: denied requests (this file) and changes made by clients (`changes`). Repeats are counted instead of logged.
 
 mod changes;
 #[cfg(test)]
@@ -14,41 +14,41 @@ use ringmain_shard::time::Mono;
 pub(crate) use self::changes::{Impact, Outcome, PendingChange, quoted, tell_changed};
 use ringmain_access::permissions::{ANONYMOUS, Wish};
 
-/// Between two lines about the same refusal.
+/// Minimum interval between two log lines about the same denial.
 const REPEAT_EVERY: Duration = Duration::from_secs(60);
-/// Refusals that are remembered for that.
+/// Maximum number of denials tracked for deduplication.
 const REMEMBERED_MAX: usize = 1_024;
-/// Those of one user: whoever tries everything hides nobody else.
+/// Maximum number of denials tracked per user, so that one user cannot crowd out the others.
 const REMEMBERED_EACH: usize = 128;
-/// What one turn writes down at most: the rest is counted.
+/// Maximum number of denials logged per iteration; the rest are only counted.
 const NOTED_MAX: usize = 64;
 
-/// Somebody may not do what he wants to.
+/// An action that a client was not authorized to perform.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Refused {
     pub(crate) wish: Wish,
     pub(crate) address: Option<IpAddr>,
-    /// What he has asked with.
+    /// The API of the request.
     pub(crate) api: String,
-    /// The ban that decided; none where nobody has permitted it.
+    /// The deny rule that applied; `None` if no rule allowed the action.
     pub(crate) by: Option<String>,
-    /// It is done all the same.
+    /// Trial mode: the action is performed anyway.
     pub(crate) is_trial: bool,
 }
 
-/// What one shard has to tell.
+/// The audit log state of one shard.
 #[derive(Debug, Default)]
 pub(crate) struct Audit {
-    /// Those of this turn. Whoever asks for permission only looks at the shard.
+    /// The denials of this iteration. In a `RefCell` because authorization only has a shared reference to the shard.
     noted: RefCell<Vec<Refused>>,
     refused: Cell<u64>,
-    /// When each was told, and how often it has happened since.
+    /// When each denial was last logged, and how often it has occurred since.
     told: BTreeMap<Refused, (Mono, u64)>,
     throttle: changes::Throttle,
 }
 
 impl Audit {
-    /// Somebody is refused something.
+    /// Records a denial.
     pub(crate) fn note(&self, refused: impl FnOnce() -> Refused) {
         self.refused.set(self.refused.get() + 1);
         let mut noted = self.noted.borrow_mut();
@@ -57,17 +57,17 @@ impl Audit {
         }
     }
 
-    /// Refusals since the start, those of trials included.
+    /// Returns the number of denials since startup, including those in trial mode.
     pub(crate) fn refused(&self) -> u64 {
         self.refused.get()
     }
 
-    /// When a throttled line is due.
+    /// Returns when the next throttled line is due.
     pub(crate) const fn deadline(&self) -> Option<Mono> {
         self.throttle.deadline()
     }
 
-    /// Writes down what is new.
+    /// Logs the denials recorded since the last call.
     pub(crate) fn tell(&mut self, now: Mono) {
         self.throttle.poll(now);
         for refused in self.noted.take() {
@@ -77,7 +77,7 @@ impl Audit {
         }
     }
 
-    /// How often it has happened since it was told; none if it is too early to tell it again.
+    /// Returns how often the denial has occurred since it was last logged, or `None` if it is not to be logged now.
     fn count(&mut self, now: Mono, refused: &Refused) -> Option<u64> {
         if let Some((told, repeats)) = self.told.get_mut(refused) {
             if now.since(*told) < REPEAT_EVERY {

@@ -1,4 +1,4 @@
-//! What others wait for leaves ahead of the rest of a turn: batches for the log and for other copies, and answers.
+//! Submits latency-critical work ahead of the rest of an iteration: batches for the log and for other replicas, and responses.
 
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::{Mono, Now};
@@ -8,7 +8,8 @@ use super::mail::Mail;
 use crate::host::components::{Clients, ShardState};
 
 impl ShardHost {
-    /// All of it that has come up since the turn began. The rest of the turn looks at far more than that, mostly in vain.
+    /// Submits the latency-critical work that has come up in this iteration. The rest of the iteration polls much more, mostly finding
+    /// nothing.
     pub(super) fn let_awaited_go(&mut self, now: Now, effects: &mut Effects<Mail>) {
         self.stages.handle_time(now.mono);
         if !self.state.look_at_copies(now.mono) {
@@ -21,13 +22,13 @@ impl ShardHost {
         self.state.hurry_copies(now.mono, has_batches, effects);
         self.state.send_ahead_of(before_writes, now.mono, effects);
         self.clients.poll_touched(now.mono, effects);
-        // What comes next was not there yet when the turn began.
+        // Requests handled from here on arrived after the iteration began.
         self.stages.finish_turn();
     }
 }
 
 impl ShardState {
-    /// Other nodes have further to go: what they are to have leaves before this one uses its own disk, as it does from effect `start` on.
+    /// Moves sends to other nodes, which take longer, ahead of the local disk operations, which are the effects from index `start` on.
     pub(super) fn send_ahead_of(&mut self, start: usize, now: Mono, effects: &mut Effects<Mail>) {
         if let Some(links) = &mut self.links {
             let disk = effects.len() - start;
@@ -38,7 +39,7 @@ impl ShardState {
 }
 
 impl Clients {
-    /// Starts what connections have to send and to receive.
+    /// Starts the pending sends and receives of the touched connections.
     pub(super) fn poll_touched(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         let mut touched = core::mem::take(&mut self.touched);
         touched.sort_unstable();
@@ -46,7 +47,7 @@ impl Clients {
         for id in touched.drain(..) {
             self.poll_connection(now, id, effects);
         }
-        // Its memory serves the next turn.
+        // Reuse the allocation in the next iteration.
         self.touched = touched;
     }
 }

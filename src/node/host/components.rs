@@ -40,9 +40,9 @@ pub(crate) struct ShardState {
     pub(crate) catalog: Catalog,
     pub(crate) damaged: BTreeSet<PartitionId>,
     pub(crate) leader_epoch: LeaderEpoch,
-    /// With other nodes.
+    /// Connections to other nodes.
     pub(crate) links: Option<Links>,
-    /// On a node that has peers.
+    /// Set if the node has peers.
     pub(crate) cluster: Option<Cluster>,
     pub(crate) growth: Growth,
     pub(crate) drivers: Drivers,
@@ -55,9 +55,9 @@ pub(crate) struct ShardState {
 #[derive(Debug)]
 pub(crate) struct Clients {
     pub(crate) connections: BTreeMap<ConnectionId, Connection>,
-    /// Connections that may have something to start.
+    /// Connections that may have a send, receive or close to start.
     pub(crate) touched: Vec<ConnectionId>,
-    /// Connections whose next frame no longer waits.
+    /// Connections whose next frame is no longer blocked.
     pub(crate) resumed: Vec<ConnectionId>,
     pub(crate) turns: Turns,
     pub(crate) frame_room: FrameRoom,

@@ -1,8 +1,8 @@
-//! The queue of produce requests that the store cannot take yet, because it lacks room or their partition's window is full.
+//! The queue of produce requests that the store cannot accept yet, because it lacks capacity or their partition's window is full.
 //!
-//! They wait for a while instead of being refused. What a connection has sent behind such a request stays in its socket; batches that other
-//! shards and nodes have forwarded are held here. Requests are admitted in order of arrival, except that those with [`Priority::High`]
-//! do not join the queue while the store can take them.
+//! They wait for a while instead of being rejected. Data that a connection has sent after such a request stays in its socket; batches that
+//! other shards and nodes have forwarded are held here. Requests are admitted in order of arrival, except that those with
+//! [`Priority::High`] do not join the queue while the store can accept them.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -21,26 +21,26 @@ use crate::data::{Acks, ForwardedBatch};
 use crate::hot::{BulkWindows, Priority};
 use crate::peer::Peer;
 
-/// How long a request waits before it is refused: far longer than settling takes, far shorter than clients wait.
+/// How long a request waits before it is rejected: much longer than a flush takes, much shorter than client timeouts.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// What was sent on may take so much memory while it waits. Beyond that, what has waited longest goes to the store, which takes or
-/// refuses it: if the newest did, it would overtake what its producer has sent before.
+/// Memory limit for queued forwarded batches. Beyond it, the oldest are passed to the store, which accepts or rejects them. Passing the
+/// newest instead would reorder a producer's batches.
 const SENT_ON_BYTES_MAX: usize = 16 << 20;
 
-/// Who waits for room in the store of one shard.
+/// The requests waiting for capacity in one shard's store.
 #[derive(Debug, Default)]
 pub(crate) struct Congestion {
-    /// In the order of their coming.
+    /// In order of arrival.
     waiting: VecDeque<Waiting>,
-    /// Was the first to wait, and is looked at again.
+    /// The connection that was at the head of the queue and is being processed again.
     admitted: Option<Admitted>,
-    /// Were the first to wait, and then had to wait for another shard.
+    /// Connections that reached the head of the queue and then had to wait for another shard.
     passed: BTreeSet<ConnectionId>,
-    /// Bytes of what was sent on and waits.
+    /// Total size of the queued forwarded batches, in bytes.
     sent_on_bytes: usize,
-    /// Requests that have waited so far.
+    /// The number of requests that have had to wait.
     waits: u64,
-    /// For how long the queue has been occupied, up to when it last became empty, and since when it has been occupied again.
+    /// Total time the queue was non-empty, up to when it last became empty; `occupied_since` is when it became non-empty again.
     waited: Duration,
     occupied_since: Option<Mono>,
 }
@@ -53,7 +53,7 @@ pub(crate) struct Demand {
 }
 
 impl Demand {
-    /// The demand of these batches. Those of partitions that another node leads, and those that no topic takes, need nothing.
+    /// Computes the demand of these batches. Batches for partitions led by another node, and oversized batches, need nothing.
     pub(crate) fn of<'a>(
         host: &ShardHost,
         batches: impl Iterator<Item = (PartitionId, &'a [u8])> + Clone,
@@ -64,7 +64,7 @@ impl Demand {
         Self { bytes: stored.map(|(_, batch)| batch.len()).sum(), priority }
     }
 
-    /// Whether the store can take it now, or will refuse it however long it waits.
+    /// Whether the store can accept the request now, or would reject it no matter how long it waits.
     fn fits(self, store: &mut Store, windows: &BulkWindows) -> bool {
         match self.priority {
             Priority::Bulk(partition) if windows.is_full(partition) => false,
@@ -74,36 +74,36 @@ impl Demand {
     }
 }
 
-/// Batches that came to another shard or node first.
+/// Batches forwarded by another shard or node.
 #[derive(Debug)]
 pub(crate) enum SentOn {
-    /// To another shard of this node, as a part of that request.
+    /// Forwarded by another shard of this node, as part of one of its requests.
     Shard {
-        /// Which one.
+        /// The forwarding shard.
         shard: ShardId,
-        /// Its number there.
+        /// The request's number on that shard.
         request: RequestNumber,
-        /// What its producer waits for.
+        /// The acknowledgement level that the producer requested.
         acks: Acks,
-        /// Those for partitions of this shard.
+        /// The batches for partitions of this shard.
         batches: Vec<ForwardedBatch>,
     },
-    /// To another node.
+    /// Forwarded by another node.
     Peer {
-        /// Its shard.
+        /// The forwarding shard of that node.
         peer: Peer,
-        /// Its number there.
+        /// The request's number on that shard.
         request: u64,
-        /// Where it goes.
+        /// The target partition.
         partition: PartitionId,
-        /// What its producer waits for.
+        /// The acknowledgement level that the producer requested.
         acks: Acks,
-        /// As its producer has sent it.
+        /// The batch as the producer sent it.
         batch: Bytes,
     },
 }
 
-/// Who waits.
+/// The source of a queued request.
 #[derive(Debug)]
 enum Who {
     Connection(ConnectionId),
@@ -113,10 +113,10 @@ enum Who {
 #[derive(Clone, Copy, Debug)]
 struct Admitted {
     connection: ConnectionId,
-    /// It has waited for too long: nothing that it has sent waits any longer, or its client would hear of the refusal only
-    /// after as long again for each request behind it.
+    /// The request has timed out, so none of the connection's pipelined requests waits any longer. Otherwise each of them would delay the
+    /// rejection by another timeout.
     is_overdue: bool,
-    /// Its first request was taken. Further bulk requests that it has sent follow while they fit, which saves a turn for each.
+    /// The first request was accepted. Further pipelined bulk requests follow while they fit, which saves an iteration for each.
     is_served: bool,
 }
 
@@ -124,12 +124,12 @@ struct Admitted {
 struct Waiting {
     who: Who,
     demand: Demand,
-    /// When it is refused, if there is no room then.
+    /// When the request is rejected if there is still no capacity.
     due: Mono,
 }
 
 impl Congestion {
-    /// When the first to wait is looked at again, whether there is room or not.
+    /// Returns when the head of the queue is processed again, with or without capacity.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         self.waiting.front().map(|first| first.due)
     }
@@ -139,17 +139,18 @@ impl Congestion {
         self.waits
     }
 
-    /// For how long at least one request has waited so far.
+    /// Returns the total time during which at least one request was waiting.
     pub(crate) fn waited(&self, now: Mono) -> Duration {
         self.waited + self.occupied_since.map_or(Duration::ZERO, |since| now.since(since))
     }
 
-    /// What was sent on and waits, with the batches in it that the store needs no room for. Those of connections are in their frames.
+    /// Returns the memory of queued forwarded requests, including batches that need no store capacity. Batches from connections count as
+    /// frames.
     pub(crate) const fn memory(&self) -> MemoryOwner {
         MemoryOwner { name: "waiting_batches", bytes: self.sent_on_bytes, bytes_max: Some(SENT_ON_BYTES_MAX) }
     }
 
-    /// Whether the next request of `connection` has to wait; [`Congestion::admit`] says when it no longer has to.
+    /// Whether the next request of `connection` has to wait; [`Congestion::admit`] returns it when it can proceed.
     fn must_wait(
         &mut self,
         now: Mono,
@@ -176,8 +177,8 @@ impl Congestion {
         true
     }
 
-    /// The next request of `connection` has to wait for another shard. If it was its turn here, it does not wait here again: while both
-    /// are busy, it would go from one queue to the other for ever.
+    /// Called when the next request of `connection` has to wait for another shard. If it was already admitted here, it does not queue here
+    /// again: it would otherwise alternate between the two queues for as long as both shards are busy.
     pub(crate) fn keep_turn(&mut self, connection: ConnectionId) {
         let has_turn = |admitted: &mut Admitted| {
             admitted.connection == connection && (!admitted.is_served || admitted.is_overdue)
@@ -192,18 +193,18 @@ impl Congestion {
         demand.bytes > 0 && !(self.is_next(demand) && fits(demand))
     }
 
-    /// Whether a request that arrives now goes before all that wait.
+    /// Whether a newly arrived request goes ahead of all queued ones.
     fn is_next(&self, demand: Demand) -> bool {
         self.waiting.is_empty() || demand.priority == Priority::High
     }
 
-    /// Whether something that was sent on for `partition` waits. What comes later must not overtake it, even if another node leads the
-    /// partition and it needs no room.
+    /// Whether a forwarded batch for `partition` is queued. Later batches must not overtake it, even if another node leads the partition
+    /// and they need no capacity.
     fn holds(&self, partition: PartitionId) -> bool {
         self.waiting.iter().any(|waiting| waiting.who.has_sent_on(partition))
     }
 
-    /// They wait.
+    /// Queues forwarded batches.
     fn hold(&mut self, now: Mono, sent_on: SentOn, demand: Demand) {
         let who = Who::SentOn(sent_on);
         self.sent_on_bytes += who.held_bytes();
@@ -216,7 +217,7 @@ impl Congestion {
         self.waits += 1;
     }
 
-    /// The first to wait, if there is room for its batches now, or it has waited for too long.
+    /// Dequeues the first request if its batches fit now or it has timed out.
     fn admit(&mut self, now: Mono, fits: impl FnOnce(Demand) -> bool) -> Option<Who> {
         if self.waiting.is_empty() {
             (self.waited, self.occupied_since) = (self.waited(now), None);
@@ -231,7 +232,7 @@ impl Congestion {
         Some(who)
     }
 
-    /// What was sent on first, if too much of that waits.
+    /// Dequeues the oldest forwarded request if the forwarded batches exceed their memory limit.
     fn take_excess(&mut self) -> Option<Who> {
         if self.sent_on_bytes <= SENT_ON_BYTES_MAX {
             return None;
@@ -242,8 +243,7 @@ impl Congestion {
         Some(who)
     }
 
-    /// `connection` has closed, or the request that it may have waited with needs no room any more: what it sends next has a turn of its
-    /// own.
+    /// Removes `connection` from the queue because it has closed or its request no longer needs capacity. Its next request queues again.
     pub(crate) fn forget(&mut self, connection: ConnectionId) {
         self.waiting.retain(|waiting| !waiting.is_of(connection));
         self.passed.remove(&connection);
@@ -251,8 +251,8 @@ impl Congestion {
             self.admitted.filter(|admitted| admitted.connection != connection || admitted.is_overdue);
     }
 
-    /// The connection on which `lost` asks has ended: it has given up what it had sent on, and its clients ask again. While that stands
-    /// it waits for answers, even if it is silent or this node's connection to it is lost.
+    /// Drops the batches forwarded by `lost`, whose request connection has closed: it has abandoned them and its clients retry. While that
+    /// connection is open the peer waits for responses, even if it is silent or this node's connection to it is lost.
     pub(crate) fn forget_peer(&mut self, lost: Peer) {
         self.waiting.retain(|Waiting { who, .. }| {
             let is_lost = matches!(who, Who::SentOn(SentOn::Peer { peer, .. }) if *peer == lost);
@@ -263,7 +263,7 @@ impl Congestion {
 }
 
 impl Who {
-    /// Memory of the batches that wait here.
+    /// Returns the size of the batches held in the queue for this request.
     fn held_bytes(&self) -> usize {
         match self {
             Self::Connection(_) => 0,
@@ -272,7 +272,7 @@ impl Who {
         }
     }
 
-    /// Whether a batch for `partition` is among what was sent on.
+    /// Whether this request holds a forwarded batch for `partition`.
     fn has_sent_on(&self, partition: PartitionId) -> bool {
         match self {
             Self::Connection(_) => false,
@@ -294,7 +294,7 @@ impl ShardHost {
     /// Whether a produce request with this demand on the shard's own store has to wait.
     pub(crate) fn must_wait_for_room(&mut self, now: Mono, connection: ConnectionId, demand: Demand) -> bool {
         if demand.bytes == 0 {
-            // Another node may lead its partitions since it began to wait.
+            // Another node may have become the leader of its partitions while it was waiting.
             self.data.congestion.forget(connection);
             return false;
         }
@@ -303,7 +303,7 @@ impl ShardHost {
         })
     }
 
-    /// Looks again at the requests that there is room for now.
+    /// Resumes the queued requests that fit now.
     pub(crate) fn resume_producers(&mut self, now: Now, effects: &mut Effects<Mail>) {
         self.hot
             .windows
@@ -321,7 +321,7 @@ impl ShardHost {
         match who {
             Who::Connection(id) => {
                 self.resume_connection(now, id, effects);
-                // It may have gone, or have too many answers due to be read.
+                // The connection may have closed, or may have too many pending responses to be read.
                 self.data.congestion.admitted = None;
             }
             Who::SentOn(SentOn::Shard { shard, request, acks, batches }) => {
@@ -333,7 +333,7 @@ impl ShardHost {
         }
     }
 
-    /// `sent_on` waits until its demand fits.
+    /// Queues `sent_on` until its demand fits.
     fn hold(&mut self, now: Now, sent_on: SentOn, demand: Demand, effects: &mut Effects<Mail>) {
         self.data.congestion.hold(now.mono, sent_on, demand);
         while let Some(who) = self.data.congestion.take_excess() {
@@ -341,7 +341,7 @@ impl ShardHost {
         }
     }
 
-    /// Another shard has sent batches on that its clients sent it.
+    /// Handles batches that another shard has forwarded from its clients.
     pub(super) fn handle_sent_by_shard(
         &mut self,
         now: Now,
@@ -363,7 +363,7 @@ impl ShardHost {
         }
     }
 
-    /// Another node has sent a batch on.
+    /// Handles a batch that another node has forwarded.
     pub(crate) fn handle_sent_by_peer(
         &mut self,
         now: Now,

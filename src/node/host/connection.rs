@@ -1,7 +1,7 @@
-//! One client connection: bytes into frames, answers out in the order of their requests.
+//! One client connection: splits received bytes into frames and sends responses in request order.
 //!
-//! Owned by the shard that accepted it. It receives only while it has credit: a client that sends requests faster than
-//! it takes answers is left unread, so what it makes the broker hold is bounded.
+//! Owned by the shard that accepted it. It receives only while it has credit: a client that sends requests faster than it reads responses
+//! is no longer read, which bounds the memory that it can make the broker hold.
 
 mod entry;
 
@@ -26,98 +26,98 @@ use super::requester::Requester;
 use super::stages::ProduceTimes;
 use crate::data::fetch_order::FetchOrder;
 
-/// Requests of one connection that may wait for their answers.
+/// Maximum number of outstanding requests per connection.
 const ANSWERS_MAX: usize = 256;
-/// Bytes of answers that one connection may leave untaken before it is read no further.
+/// Bytes of pending responses at which the broker stops reading from a connection.
 const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// From this size on a frame is received straight into a buffer of its own.
+/// Frames of at least this size are received directly into a dedicated buffer.
 const LARGE_FRAME_BYTES: usize = 16 * 1024;
-/// Largest frame before hello and login: who has not said it is made no room for.
+/// Maximum frame size before hello and authentication, so that unauthenticated clients get no large buffers.
 const GREETING_BYTES_MAX: u32 = 16 * 1024;
-/// Records that a client is given at once which has not taken any yet.
+/// Record bytes per response for a client that has not read any records yet.
 const FIRST_RECORDS_BYTES: usize = 256 * 1024;
-/// Most records that any client is given at once.
+/// Maximum record bytes per response for any client.
 const RECORDS_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// An answer that is not taken within this time ends its connection: it holds memory that others wait for.
+/// A connection is closed if a response is not read within this time, because it holds memory that others wait for.
 const TAKEN_WITHIN: Duration = Duration::from_secs(30);
-/// But who takes so many bytes a second is never too slow: a batch is given whole, however large it is.
+/// A client that reads this many bytes per second never times out: a batch is sent whole, however large it is.
 const TAKEN_A_SECOND: usize = 64 * 1024;
-/// Who takes longer for an answer with records is given less at once, long before it would be cut off.
+/// A client that takes longer than this to read a response with records gets smaller responses, well before it would be disconnected.
 const TAKEN_SLOWLY: Duration = Duration::from_secs(8);
-/// Segments of one send.
+/// Maximum number of segments per send.
 const SEND_SEGMENTS_MAX: usize = 512;
-/// Bytes of one send, unless a single answer is larger.
+/// Maximum bytes per send, unless a single response is larger.
 const SEND_BYTES_MAX: usize = 1024 * 1024;
 
-/// What is remembered of a [`Segment`] while the carrier has its bytes.
+/// The metadata of a [`Segment`], kept while the event loop is sending its bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct Sending {
-    /// As there.
+    /// The shard that owns the segment's memory.
     pub owner: Option<ShardId>,
-    /// As there.
+    /// The timings of the produce request that the segment responds to.
     pub times: Option<ProduceTimes>,
 }
 
-/// Where an answer goes.
+/// Identifies the slot that a response is to fill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AnswerKey {
     /// The connection.
     pub connection: ConnectionId,
-    /// Its place among all answers of that connection.
+    /// The response's position among all responses of that connection.
     pub place: u64,
 }
 
-/// A connection.
+/// The state of one client connection.
 #[derive(Debug)]
 pub struct Connection {
     client: Requester,
     protocol: Protocol,
     phase: Phase,
     frame_bytes_max: u32,
-    /// Received and not yet taken; lent to the carrier while a large frame is received.
+    /// Bytes received but not yet processed. The event loop holds this buffer while a large frame is received.
     received: BytesMut,
     receiving: bool,
-    /// Since when all that lies here has been there.
+    /// The time by which all buffered bytes had arrived.
     arrived: Mono,
-    /// Bytes of a frame's beginning that lie in the buffer the carrier has.
+    /// The number of bytes of a partial frame already in the buffer that the event loop holds.
     lent_bytes: usize,
-    /// The fetch that its client waits for.
+    /// The fetch that the client is waiting for.
     fetch: Option<RequestNumber>,
-    /// The next frame waits for something else than bytes.
+    /// The next frame is blocked on something other than more input.
     stalled: bool,
-    /// The request behind which its next one waits until it is answered: it takes several turns.
+    /// A request that spans several iterations. Later requests wait until it has been responded to.
     long_request: Option<AnswerKey>,
-    /// In the order of the requests; the first is `first_place`.
+    /// Response slots in request order; the first has position `first_place`.
     answers: VecDeque<Option<Answer>>,
     first_place: u64,
-    /// Bytes of the answers that are due.
+    /// Total size of the responses that are ready but not yet being sent.
     due_bytes: usize,
-    /// The segments being sent, in their order.
+    /// The segments being sent, in order.
     sending: Option<Vec<Sending>>,
     /// When that send began.
     sending_since: Mono,
-    /// When its client has had time enough to take all of it.
+    /// The deadline by which the client must have read the whole send.
     sending_until: Mono,
-    /// Records were sent since it last received something: its client may not have taken them.
+    /// Records were sent since the last receive, so the client may not have read them yet.
     has_sent_records: bool,
     records_bytes_max: usize,
     /// Which partitions its fetches serve first.
     pub(crate) fetch_order: FetchOrder,
-    /// Its Kafka client was told the versions of before all nodes had transactions.
+    /// The Kafka client was sent the API versions that applied before all nodes supported transactions.
     pub(crate) has_older_versions: bool,
-    /// How far its client has come with saying who it is.
+    /// The client's authentication progress.
     pub(crate) admission: Admission,
-    /// How it stands with quotas.
+    /// The connection's quota state.
     pub(crate) standing: Standing,
-    /// It has room for a frame, or waits for it.
+    /// The connection holds, or is waiting for, frame budget.
     has_asked_room: bool,
-    /// That frame is dealt with, and what lies here is the next one.
+    /// The frame that the budget was for has been processed, and the buffer holds the next one.
     has_next_frame: bool,
     close_asked: bool,
 }
 
 impl Connection {
-    /// A connection that was just accepted and may send frames of up to `frame_bytes_max`.
+    /// Creates the state for a newly accepted connection that may send frames of up to `frame_bytes_max`.
     pub(crate) fn new(client: Requester, protocol: Protocol, frame_bytes_max: u32) -> Self {
         Self {
             client,
@@ -149,22 +149,22 @@ impl Connection {
         }
     }
 
-    /// Who is at its other end.
+    /// Returns the client at the other end.
     pub(crate) fn client(&self) -> &Requester {
         &self.client
     }
 
-    /// What its client speaks.
+    /// Returns the client's protocol.
     pub fn protocol(&self) -> Protocol {
         self.protocol
     }
 
-    /// How far it has come.
+    /// Returns the connection's phase.
     pub fn phase(&self) -> Phase {
         self.phase
     }
 
-    /// Whether every answer is out.
+    /// Whether all responses have been sent.
     pub fn is_idle(&self) -> bool {
         self.answers.is_empty() && self.sending.is_none()
     }
@@ -174,7 +174,7 @@ impl Connection {
         self.answers.len()
     }
 
-    /// Whether it may take another request.
+    /// Whether the connection may accept another request.
     pub fn has_credit(&self) -> bool {
         self.phase != Phase::Closing
             && self.long_request.is_none()
@@ -183,24 +183,24 @@ impl Connection {
             && self.due_bytes < ANSWER_BYTES_MAX
     }
 
-    /// Bytes that were received and not taken, but for those that the carrier has.
+    /// Returns the number of bytes received but not yet processed, excluding those that the event loop holds.
     pub fn received_bytes(&self) -> usize {
         self.received.len()
     }
 
-    /// Bytes that were made for answers which are due; records that were lent to them are not among these.
+    /// Returns the bytes encoded for pending responses, excluding borrowed records.
     pub fn made_bytes(&self) -> usize {
         let segments = self.answers.iter().flatten().flat_map(Answer::segments);
         let made = segments.filter(|segment| segment.owner.is_none());
         made.map(|segment| segment.bytes.len()).sum()
     }
 
-    /// Whether its next frame waits for something else than bytes.
+    /// Whether the next frame is blocked on something other than more input.
     pub fn is_stalled(&self) -> bool {
         self.stalled
     }
 
-    /// Largest frame that it may send now.
+    /// Returns the largest frame that the client may send in the current phase.
     pub fn frame_bytes_max(&self) -> u32 {
         if matches!(self.phase, Phase::Greeting | Phase::LoggingIn) {
             self.frame_bytes_max.min(GREETING_BYTES_MAX)
@@ -209,35 +209,35 @@ impl Connection {
         }
     }
 
-    /// Whether answers are on their way out.
+    /// Whether a send is in flight.
     pub fn is_sending(&self) -> bool {
         self.sending.is_some()
     }
 
-    /// Whether its client has left an answer untaken for too long.
+    /// Whether the client has left a response unread for too long.
     pub fn is_untaken(&self, now: Mono) -> bool {
         self.is_sending() && now >= self.sending_until
     }
 
-    /// Records that it may be given at once, in bytes. That doubles each time that its client takes some, so that one who
-    /// never reads what it asks for holds little memory. Who asks for more after an answer has taken that; that it was sent
-    /// says little, because the kernels of both sides hold some of it for a client that does not read.
+    /// Returns the record bytes that one response may contain. The limit doubles each time the client reads records, so a client that never
+    /// reads its responses holds little memory. A further request counts as proof of reading; a completed send does not, because the
+    /// kernels on both sides buffer data for a client that does not read.
     pub fn records_bytes_max(&self) -> usize {
         self.records_bytes_max
     }
 
-    /// Reads nothing more; closes once what is due is out.
+    /// Stops reading, and closes the connection once the pending responses are sent.
     pub fn close(&mut self) {
         self.phase = Phase::Closing;
         self.received = BytesMut::new();
     }
 
-    /// Its next frame waits, or no longer.
+    /// Marks the next frame as blocked or unblocked.
     pub fn set_stalled(&mut self, stalled: bool) {
         self.stalled = stalled;
     }
 
-    /// The receive under way has ended, with bytes that were there by `arrived`. Gives how many had been there before.
+    /// Completes the receive in flight, whose bytes had arrived by `arrived`. Returns how many bytes its buffer held before.
     pub fn handle_received(&mut self, arrived: Mono) -> usize {
         self.receiving = false;
         self.arrived = arrived;
@@ -247,64 +247,64 @@ impl Connection {
         core::mem::take(&mut self.lent_bytes)
     }
 
-    /// Since when all that it has received has been there.
+    /// Returns the time by which all received bytes had arrived.
     pub fn arrived(&self) -> Mono {
         self.arrived
     }
 
-    /// The fetch that its client waits for.
+    /// Returns the fetch that the client is waiting for.
     pub fn fetch(&self) -> Option<RequestNumber> {
         self.fetch
     }
 
-    /// Its client waits for a fetch, or no longer.
+    /// Sets or clears the fetch that the client is waiting for.
     pub fn set_fetch(&mut self, fetch: Option<RequestNumber>) {
         self.fetch = fetch;
     }
 
-    /// Takes out what was received before, to look for frames in it.
+    /// Takes the receive buffer so that frames can be parsed from it.
     pub fn take_received(&mut self) -> BytesMut {
         core::mem::take(&mut self.received)
     }
 
-    /// Puts back what no frame was found in: the beginning of one, or frames that wait.
+    /// Puts back the unconsumed bytes: a partial frame, or frames that are blocked.
     pub fn put_back(&mut self, mut received: BytesMut, consumed: usize) {
         if self.phase != Phase::Closing {
             self.has_next_frame |= consumed > 0;
             received.advance(consumed);
-            // An emptied buffer is let go: an idle connection holds no memory for receiving.
+            // Free an empty buffer, so that an idle connection holds no receive memory.
             self.received = if received.is_empty() { BytesMut::new() } else { received };
         }
     }
 
-    /// Keeps lent bytes that no frame was found in.
+    /// Copies the unconsumed bytes of a borrowed receive buffer.
     pub fn keep(&mut self, rest: &[u8]) {
         if self.phase != Phase::Closing {
             self.received.extend_from_slice(rest);
         }
     }
 
-    /// Whether bytes lie here that may hold a frame.
+    /// Whether there are buffered bytes that may contain a frame.
     pub fn has_received(&self) -> bool {
         !self.received.is_empty()
     }
 
-    /// Reserves the next place among the answers.
+    /// Reserves the next response slot.
     pub fn reserve_answer(&mut self) -> AnswerKey {
         let place = self.first_place + self.answers.len() as u64;
         self.answers.push_back(None);
         AnswerKey { connection: self.client.connection, place }
     }
 
-    /// What its client has sent behind this request waits until that is answered.
+    /// Blocks later requests until `request` has been responded to.
     pub fn wait_for(&mut self, request: AnswerKey) {
         self.long_request = Some(request);
     }
 
-    /// Fills a reserved place. Whether the next request has waited for that.
+    /// Fills a reserved response slot. Returns whether the next request was blocked on this one.
     ///
     /// # Panics
-    /// When it is filled already, or was never reserved.
+    /// If the slot is already filled or was never reserved.
     pub fn answer(&mut self, key: AnswerKey, answer: Answer) -> bool {
         let index = usize::try_from(key.place - self.first_place).expect("few answers wait");
         self.due_bytes += answer.bytes();
@@ -313,7 +313,7 @@ impl Connection {
         self.long_request.take_if(|request| *request == key).is_some()
     }
 
-    /// The send under way is out: its segments, in order.
+    /// Completes the send in flight and returns its segments, in order.
     pub fn handle_sent(&mut self, now: Mono) -> Vec<Sending> {
         let sent = self.take_sending();
         if sent.iter().any(|sending| sending.owner.is_some()) {
@@ -326,19 +326,19 @@ impl Connection {
         sent
     }
 
-    /// The send under way is over, or lost: its segments, in order.
+    /// Returns the segments of the completed or failed send, in order.
     pub fn take_sending(&mut self) -> Vec<Sending> {
         self.sending.take().unwrap_or_default()
     }
 
-    /// Segments of answers that were not sent, for giving their memory back.
+    /// Drains the segments of unsent responses so that their memory can be returned.
     pub fn unsent_answers(&mut self) -> impl Iterator<Item = Segment> {
         self.due_bytes = 0;
         self.answers.drain(..).flatten().flat_map(Answer::into_segments)
     }
 
-    /// Starts what can be started: a send if answers are due and none is under way, a receive if there is credit and
-    /// room, the close if nothing is left to do.
+    /// Starts whatever is possible: a send if responses are ready and none is in flight, a receive if there is credit and frame budget, or
+    /// the close if nothing is left to do.
     pub fn poll<M>(&mut self, now: Mono, room: &mut FrameRoom, effects: &mut Effects<M>) {
         self.poll_send(now, effects);
         self.poll_room(room);
@@ -352,7 +352,7 @@ impl Connection {
         }
     }
 
-    /// Closes at once, whatever is under way.
+    /// Closes the connection immediately, regardless of operations in flight.
     pub fn abort<M>(&mut self, effects: &mut Effects<M>) {
         self.close();
         if !self.close_asked {
@@ -391,12 +391,12 @@ impl Connection {
         }
     }
 
-    /// Room is held for as long as a large frame, or its beginning, lies here.
+    /// Updates the frame budget, which is held as long as all or part of a large frame is buffered.
     fn poll_room(&mut self, room: &mut FrameRoom) {
         if !self.has_asked_room || self.receiving {
             return;
         }
-        // The beginning of the next frame may have come with the end of that one: it has room and time of its own.
+        // The start of the next frame may have arrived with the end of the last one. It gets its own budget and deadline.
         let is_next = core::mem::take(&mut self.has_next_frame);
         match self.large_frame_bytes().filter(|_| !is_next) {
             None => {
@@ -410,7 +410,7 @@ impl Connection {
         }
     }
 
-    /// Receives into a buffer of the carrier's, or straight into one for more of a large frame if there is room.
+    /// Receives into a buffer of the event loop, or directly into a large frame's buffer if there is budget for it.
     fn poll_receive<M>(&mut self, now: Mono, room: &mut FrameRoom, effects: &mut Effects<M>) {
         let rest = self.large_frame_bytes().filter(|&frame_bytes| frame_bytes > self.received.len());
         let into = match rest {
@@ -431,7 +431,7 @@ impl Connection {
         effects.push(Effect::Receive { connection: self.client.connection, into });
     }
 
-    /// The length of the frame whose beginning lies here, if it is a large one.
+    /// Returns the length of the first buffered frame if it is a large one.
     fn large_frame_bytes(&self) -> Option<usize> {
         let frame_bytes = self.protocol.frame_bytes(&self.received, self.frame_bytes_max());
         frame_bytes.filter(|&frame_bytes| frame_bytes >= LARGE_FRAME_BYTES)

@@ -1,4 +1,4 @@
-//! From received bytes to frames, which a connection's protocol deals with.
+//! Splits received bytes into frames and dispatches them to the connection's protocol.
 
 use bytes::BytesMut;
 use ringmain_shard::effect::{Effect, Effects};
@@ -14,12 +14,12 @@ use super::seating::Placed;
 use crate::kafka::take_kafka_frame;
 use crate::native::take_native_frame;
 
-/// Whether the next frame may be looked at.
+/// Whether processing may continue with the next frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flow {
-    /// This one is dealt with.
+    /// The frame was handled.
     Next,
-    /// This one has to wait, and all behind it; whoever lets it wait resumes the connection.
+    /// The frame, and all after it, must wait. The code that blocks it is responsible for resuming the connection.
     Wait,
 }
 
@@ -93,7 +93,7 @@ impl ShardHost {
         }
     }
 
-    /// The client sends no more: what it asked is still answered, a fetch without waiting any longer.
+    /// Handles end of input. Outstanding requests still get responses, and a waiting fetch completes immediately.
     pub(super) fn handle_end(&mut self, id: ConnectionId, effects: &mut Effects<Mail>) {
         let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         connection.close();
@@ -102,7 +102,7 @@ impl ShardHost {
         }
     }
 
-    /// Looks again at frames that waited.
+    /// Retries the frames that were blocked.
     pub(crate) fn resume_connections(&mut self, now: Now, effects: &mut Effects<Mail>) {
         for id in self.clients.turns.take_postponed() {
             self.resume_connection(now, id, effects);
@@ -111,7 +111,7 @@ impl ShardHost {
         for id in resumed.drain(..) {
             self.resume_connection(now, id, effects);
         }
-        // Its memory serves the next turn.
+        // Reuse the allocation in the next iteration.
         self.clients.resumed = resumed;
         while let Some(id) = self.peers.admit() {
             self.resume_connection(now, id, effects);
@@ -135,15 +135,14 @@ impl ShardHost {
         }
     }
 
-    /// Deals with the frames at the front of `bytes`, as far as the connection's credit goes, and says how many bytes
-    /// they were.
+    /// Handles the frames at the start of `bytes` while the connection has credit. Returns the number of bytes consumed.
     fn process(&mut self, now: Now, id: ConnectionId, bytes: &[u8], effects: &mut Effects<Mail>) -> usize {
         let mut consumed = 0;
         while consumed < bytes.len()
             && let Some(connection) =
                 self.clients.connections.get_mut(&id).filter(|connection| connection.has_credit())
         {
-            // If this frame has waited, it may not have to any more, and nobody resumes its connection then.
+            // A frame that was blocked may now proceed, in which case nothing else would clear the flag.
             connection.set_stalled(false);
             let (frame_bytes_max, rest) = (connection.frame_bytes_max(), &bytes[consumed..]);
             let from = &connection.client().clone();

@@ -1,4 +1,4 @@
-//! What is wrong on the disk, told to people: the first time at once, then as seldom as it can be read.
+//! Logs storage faults: the first occurrence immediately, repeats at a limited rate.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,54 +9,55 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{PartitionId, ShardId};
 use ringmain_wire::plural::{agreeing, counted};
 
-/// Between two lines about one file.
+/// Minimum interval between two log lines about one file.
 const REPEAT_EVERY: Duration = Duration::from_secs(60);
-/// What gives a full disk room.
+/// Advice on freeing disk space.
 pub(crate) const HOW_TO_MAKE_ROOM: &str = "delete snapshots and copies that share blocks with the data directory, then topics \
                                            (`ringmain topic delete`)";
-/// Files that are remembered; each further one waits until one of these was not met for [`REPEAT_EVERY`].
+/// Maximum number of files tracked. A further file is tracked only once another has had no fault for [`REPEAT_EVERY`].
 const PLACES_MAX: usize = 1024;
 
-/// The faults of one shard. Readers may meet one as often as they like; lines are written to people, and from the loop.
+/// The storage faults of one shard. Readers can hit a fault arbitrarily often, and the event loop writes the log, so lines are
+/// rate-limited.
 #[derive(Debug, Default)]
 pub(crate) struct Faults {
     places: BTreeMap<String, Place>,
-    /// Of files that there was no room to remember, since the last line.
+    /// Faults since the last log line in files that could not be tracked.
     untold: u64,
     met: u64,
-    /// It was told that the disk is full, and not yet that it is no longer.
+    /// A full disk was logged, and its recovery was not yet.
     is_full: bool,
-    /// Partitions whose records stay because of the clock, when that was told last.
+    /// The number of partitions whose retention was held back because of a clock jump, as of the last check.
     held_back: usize,
 }
 
-/// One file with something wrong.
+/// A file with a fault.
 #[derive(Debug)]
 struct Place {
     told_at: Mono,
-    /// Met since, and not told.
+    /// Faults since then that were not logged.
     again: u64,
 }
 
-/// What is to be told of a fault.
+/// A fault to be logged.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct FaultReport {
     partition: PartitionId,
     path: String,
     problem: String,
-    /// Faults of the same file since it was told last.
+    /// Faults in the same file since it was last logged.
     again: u64,
-    /// Faults of other files that were never told.
+    /// Faults in other files that were never logged.
     untold: u64,
 }
 
 impl Faults {
-    /// Faults met since the start.
+    /// Returns the number of faults since startup.
     pub(crate) fn met(&self) -> u64 {
         self.met
     }
 
-    /// Tells in these words when the disk turns out to be full, and when there is room again.
+    /// Logs `words` when the disk becomes full, and a notice when it has free space again.
     pub(crate) fn note_room(&mut self, shard: ShardId, is_full: bool, words: &str) {
         if core::mem::replace(&mut self.is_full, is_full) == is_full {
             return;
@@ -68,7 +69,7 @@ impl Faults {
         }
     }
 
-    /// Tells what retention is going to take on the word of a clock that was set far ahead: nothing brings it back.
+    /// Warns that retention is about to delete records, irreversibly, because the wall clock was set far ahead.
     pub(crate) fn note_clock(&mut self, shard: ShardId, held_back: Option<HeldBack>) {
         let partitions = held_back.map_or(0, |held_back| held_back.partitions);
         if core::mem::replace(&mut self.held_back, partitions) == 0
@@ -84,7 +85,7 @@ impl Faults {
         }
     }
 
-    /// A fault was met: what is to be told now, if anything.
+    /// Records a fault and returns the report to log now, if any.
     pub(crate) fn handle(&mut self, now: Mono, fault: StorageFault) -> Option<FaultReport> {
         let StorageFault { partition, path, problem } = fault;
         self.met += 1;
@@ -112,7 +113,7 @@ impl Faults {
     }
 }
 
-/// The node stops on a disk that has no room for the end of a log.
+/// Logs that the node is stopping without enough disk space to finish a log.
 pub(crate) fn tell_of_unfinished_log(shard: ShardId) {
     tracing::warn!(
         %shard,
@@ -122,7 +123,7 @@ pub(crate) fn tell_of_unfinished_log(shard: ShardId) {
 }
 
 impl FaultReport {
-    /// Writes the line, with the name of the topic.
+    /// Logs the report, with the name of the topic.
     pub(crate) fn tell(&self, catalog: &Catalog) {
         let Self { partition, path, problem, again, untold } = self;
         let partition = catalog.name_of(*partition);

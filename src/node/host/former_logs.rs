@@ -1,7 +1,7 @@
-//! Removes the logs of former starts once no shard rests on them. Lives on shard 0; view: node.
+//! Removes the WAL files of previous runs once no shard depends on them. Runs on shard 0 for the whole node.
 //!
-//! The checkpoint says first, durably and in both copies, that they are not needed: a start that finds some of them left
-//! removes them without looking into them, and one that finds a copy damaged does not miss them.
+//! First, both copies of the checkpoint durably record that the files are not needed. A restart that finds some of them then removes them
+//! unread, and a restart that finds one copy corrupt does not report them missing.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -18,32 +18,32 @@ use super::ShardHost;
 use super::lifecycle::Life;
 use super::mail::Mail;
 
-/// The token of all its file operations; the store's have smaller ones.
+/// The token for all file operations of this module; the store uses smaller ones.
 const TOKEN: FileToken = FileToken(15 << 60);
-/// The number of the checkpoint among open files.
+/// The file ID under which the checkpoint is opened.
 const CHECKPOINT_FILE: FileId = FileId(1 << 29);
-/// How long to wait before a descriptor, or room, is asked for again.
+/// Delay before retrying after running out of file descriptors or disk space.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// What is to be removed, and what has to be written down before.
+/// The files to remove, and the checkpoint to write first.
 #[derive(Clone, Debug)]
 pub struct FormerLogs {
     /// The checkpoint's path.
     pub checkpoint_path: String,
-    /// Its slots in the order in which they are written: where each is, in bytes, and what it says, in whole blocks, aligned.
+    /// The checkpoint's slots in write order: the byte position of each, and its contents in whole, aligned blocks.
     pub checkpoint_slots: VecDeque<(u64, Bytes)>,
-    /// The files.
+    /// The files to remove.
     pub paths: VecDeque<String>,
 }
 
-/// How far it has come.
+/// The progress of the removal.
 #[derive(Debug)]
 pub(crate) struct FormerLogRemoval {
     logs: FormerLogs,
-    /// Shards that may rest on them.
+    /// The number of shards that may still depend on the files.
     shards: u16,
     step: Step,
-    /// There was no descriptor or no room for that step: it is begun again at this time.
+    /// When to retry the current step, which failed for lack of file descriptors or disk space.
     retry_at: Option<Mono>,
 }
 
@@ -62,7 +62,7 @@ impl FormerLogRemoval {
         Self { logs, shards, step: Step::Waiting, retry_at: None }
     }
 
-    /// Another shard rests on them no longer.
+    /// Records that one more shard no longer depends on the files.
     fn handle_shard<M>(&mut self, effects: &mut Effects<M>) {
         self.shards -= 1;
         if self.shards == 0 && self.step == Step::Waiting {
@@ -70,7 +70,7 @@ impl FormerLogRemoval {
         }
     }
 
-    /// When the step that was put off is to be begun again.
+    /// Returns when the postponed step is to be retried.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         self.retry_at
     }
@@ -80,14 +80,14 @@ impl FormerLogRemoval {
         !matches!(self.step, Step::Waiting | Step::Done) && self.retry_at.is_none()
     }
 
-    /// Begins the step again that was put off, if it is time.
+    /// Retries the postponed step if it is due.
     fn retry<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         if self.retry_at.take_if(|due| *due <= now).is_some() {
             self.begin(self.step, effects);
         }
     }
 
-    /// A step has ended; the node `is_stopping`: then the next start goes on.
+    /// Advances to the next step. If the node `is_stopping`, the next run finishes the removal.
     fn handle_step<M>(&mut self, is_stopping: bool, effects: &mut Effects<M>) {
         let next = match self.step {
             Step::Writing | Step::Closing | Step::Removing if is_stopping => Step::Done,
@@ -133,8 +133,8 @@ impl FormerLogRemoval {
 }
 
 impl ShardHost {
-    /// Tells shard 0 once that nothing here rests on logs of former starts, and that there is a log of this one: the
-    /// checkpoint will say that it has to be there.
+    /// Notifies shard 0, once, that this shard no longer depends on the logs of previous runs and has a log for this run, which the
+    /// checkpoint will then require to exist.
     pub(crate) fn poll_former_logs(&mut self, effects: &mut Effects<Mail>) {
         if self.told_former_logs || self.state.store.rests_on_former_logs() || !self.state.store.is_ready() {
             return;
@@ -147,7 +147,7 @@ impl ShardHost {
         }
     }
 
-    /// Asks for a descriptor, or for room, again if it is time.
+    /// Retries a step that lacked a file descriptor or disk space, if it is due.
     pub(crate) fn retry_former_logs(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         if let Some(removal) = &mut self.former_logs
             && self.life == Life::Serving
@@ -156,12 +156,12 @@ impl ShardHost {
         }
     }
 
-    /// On shard 0: a shard rests on former logs no longer.
+    /// On shard 0: handles the notice that a shard no longer depends on the logs of previous runs.
     pub(crate) fn handle_shard_settled(&mut self, effects: &mut Effects<Mail>) {
         self.former_logs.as_mut().expect("only shard 0 is told").handle_shard(effects);
     }
 
-    /// Whether the outcome of a file operation was of this module.
+    /// Handles the result of a file operation if it belongs to this module. Returns whether it did.
     pub(crate) fn handle_former_logs_step(
         &mut self,
         now: Mono,
@@ -182,7 +182,7 @@ impl ShardHost {
             }
             Err(error) if error.is_shortage() => removal.retry_at = Some(now + RETRY_AFTER),
             Err(error) => {
-                let message = format!("removing the logs of former starts failed: {error}");
+                let message = format!("removing the logs of previous runs failed: {error}");
                 effects.push(Effect::Stop { reason: StopReason::StorageFailed { message } });
             }
         }

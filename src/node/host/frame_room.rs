@@ -1,11 +1,9 @@
-//! Room for large frames while they are received: a shard has so much of it, and connections beyond that are not read
-//! until some is given back.
+//! A shard's memory budget for receiving large frames. Connections that exceed it are not read until some is released.
 //!
-//! A frame holds room for all that it announces, from its beginning until it is dealt with, so that frames that stop
-//! half-way never take more memory than there is room, and each that was begun can be finished. Its buffer grows with what has
-//! arrived. While others wait for room, a frame has to arrive at a pace that any network has, and must not stop for long; otherwise
-//! its connection is cut. Frames of very different sizes wait apart: a few of the largest cannot keep those of usual produce
-//! requests out.
+//! A frame reserves its full announced size from its first bytes until it has been handled. Incomplete frames therefore never exceed the
+//! budget, and every frame that was started can be finished. Its buffer grows as data arrives. While others wait for budget, a frame must
+//! arrive at a rate that any network achieves and must not stall for long; otherwise its connection is closed. Each size class has its own
+//! queue, so that a few very large frames cannot block ordinary produce requests.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -15,24 +13,24 @@ use ringmain_shard::store::MemoryOwner;
 use ringmain_shard::time::Mono;
 use ringmain_wire::native::frame::FRAME_BYTES_MAX_DEFAULT;
 
-/// Room for frames of up to [`MIDDLING_FRAME_BYTES`].
+/// Budget for frames of up to [`MIDDLING_FRAME_BYTES`].
 const MIDDLING_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Room for larger ones of up to [`NATIVE_FRAME_BYTES`]. Of those beyond, there is room for a single largest one.
+/// Budget for larger frames of up to [`NATIVE_FRAME_BYTES`]. The budget for frames beyond that is one frame of the maximum size.
 const LARGE_BYTES_MAX: usize = 48 * 1024 * 1024;
-/// Kafka's default for the largest batch is 1 MiB and a little.
+/// Kafka's default maximum batch size is slightly over 1 MiB.
 const MIDDLING_FRAME_BYTES: usize = 1024 * 1024 + 64 * 1024;
-/// No native client sends a larger one.
+/// The largest frame that a native client sends.
 const NATIVE_FRAME_BYTES: usize = FRAME_BYTES_MAX_DEFAULT as usize;
-/// What a frame has besides a second for each [`PACE_BYTES`].
+/// Time allowed for a frame in addition to one second per [`PACE_BYTES`].
 const GRACE: Duration = Duration::from_secs(1);
-/// What arrives in a second at the least.
+/// The minimum receive rate, in bytes per second.
 const PACE_BYTES: usize = 1024 * 1024;
-/// So long nothing may come of a frame. A largest one has 101 s in all, and clients that wait for it give up after 30 s.
+/// How long a frame may stall. A frame of the maximum size has 101 s in total, but clients waiting behind it time out after 30 s.
 const SILENT_AT_MOST: Duration = Duration::from_secs(10);
 
 const _: () = assert!(NATIVE_FRAME_BYTES <= LARGE_BYTES_MAX);
 
-/// The room of one shard.
+/// The frame budget of one shard.
 #[derive(Debug)]
 pub struct FrameRoom {
     middling: Class,
@@ -40,30 +38,30 @@ pub struct FrameRoom {
     largest: Class,
 }
 
-/// Frames that wait for each other.
+/// A size class: frames that share a budget and a queue.
 #[derive(Debug)]
 struct Class {
     bytes_max: usize,
     bytes: usize,
     holders: BTreeMap<ConnectionId, Holder>,
-    /// In the order of their coming, with the bytes they need.
+    /// In order of arrival, with the bytes that each needs.
     waiting: VecDeque<(ConnectionId, usize)>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Holder {
-    /// What its frame announces.
+    /// The frame's announced size.
     bytes: usize,
-    /// What its buffer takes so far.
+    /// The current size of its buffer.
     buffer_bytes: usize,
-    /// When the frame has to be whole if others wait.
+    /// When the frame must be complete if others are waiting.
     whole_by: Mono,
-    /// When more of it has to come if others wait; `None` once it is whole, or once its connection is being cut.
+    /// When more data must arrive if others are waiting; `None` once the frame is complete or its connection is being closed.
     due: Option<Mono>,
 }
 
 impl FrameRoom {
-    /// All of it, for frames of up to `frame_bytes_max`.
+    /// Creates an unused budget for frames of up to `frame_bytes_max`.
     pub fn new(frame_bytes_max: u32) -> Self {
         Self {
             middling: Class::of(MIDDLING_BYTES_MAX),
@@ -72,13 +70,13 @@ impl FrameRoom {
         }
     }
 
-    /// `connection` receives a frame of `bytes`. False: it has to wait, and [`poll_admitted`](Self::poll_admitted) tells
-    /// when it no longer has to.
+    /// Requests budget for a frame of `bytes` on `connection`. Returns false if it has to wait; [`poll_admitted`](Self::poll_admitted)
+    /// returns it when it can proceed.
     pub fn ask(&mut self, connection: ConnectionId, bytes: usize, now: Mono) -> bool {
         self.class_mut(bytes).ask(connection, bytes, now)
     }
 
-    /// More is received of the frame of `frame_bytes` that `connection` has room for. Its buffer takes `buffer_bytes` by now.
+    /// Records progress on the admitted frame of `frame_bytes` on `connection`, whose buffer now takes `buffer_bytes`.
     pub fn hold(&mut self, connection: ConnectionId, frame_bytes: usize, buffer_bytes: usize, now: Mono) {
         let holders = &mut self.class_mut(frame_bytes).holders;
         holders.entry(connection).and_modify(|holder| {
@@ -87,14 +85,14 @@ impl FrameRoom {
         });
     }
 
-    /// The frame that `connection` has room for is whole: that it still waits is not its client's fault.
+    /// Clears the deadline of the frame on `connection`: it is complete, so any further delay is not the client's fault.
     pub fn handle_whole(&mut self, connection: ConnectionId) {
         for class in self.classes_mut() {
             class.holders.entry(connection).and_modify(|holder| holder.due = None);
         }
     }
 
-    /// `connection` neither has nor wants room any more.
+    /// Releases the budget that `connection` holds, or cancels its request.
     pub fn give_back(&mut self, connection: ConnectionId) {
         for class in self.classes_mut() {
             match class.holders.remove(&connection) {
@@ -104,12 +102,12 @@ impl FrameRoom {
         }
     }
 
-    /// Whether `connection` has room.
+    /// Whether `connection` holds budget.
     pub fn is_held_by(&self, connection: ConnectionId) -> bool {
         self.classes().iter().any(|class| class.holders.contains_key(&connection))
     }
 
-    /// What frames hold.
+    /// Returns the memory that frames hold.
     pub fn memory(&self) -> MemoryOwner {
         let holders = self.classes().into_iter().flat_map(|class| class.holders.values());
         MemoryOwner {
@@ -119,17 +117,17 @@ impl FrameRoom {
         }
     }
 
-    /// The next connection that waited and has room now.
+    /// Returns the next waiting connection that has now been granted budget.
     pub fn poll_admitted(&mut self, now: Mono) -> Option<ConnectionId> {
         self.classes_mut().into_iter().find_map(|class| class.poll_admitted(now))
     }
 
-    /// The next connection that is to be cut: its frame comes too slowly, and others wait.
+    /// Returns the next connection to close because its frame arrives too slowly while others wait.
     pub fn poll_overdue(&mut self, now: Mono) -> Option<ConnectionId> {
         self.classes_mut().into_iter().find_map(|class| class.poll_overdue(now))
     }
 
-    /// When the next one may have to be cut.
+    /// Returns when the next connection may have to be closed.
     pub fn deadline(&self) -> Option<Mono> {
         self.classes().into_iter().filter_map(Class::deadline).min()
     }
@@ -153,8 +151,8 @@ impl FrameRoom {
     }
 }
 
-/// How large the buffer for a frame is to be once `received` bytes of it are there: who announces much and sends little holds
-/// little. It doubles until it is exactly as large as the frame, so that nothing of the next one gets into it.
+/// Returns the buffer size for a frame of which `received` bytes have arrived, so that a client that announces much and sends little holds
+/// little. The size doubles until it equals the frame's, so the buffer never receives part of the next frame.
 pub(super) fn buffer_bytes(frame_bytes: usize, received: usize) -> usize {
     let mut bytes = frame_bytes;
     while bytes / 2 > received.max(MIDDLING_FRAME_BYTES) {

@@ -1,4 +1,4 @@
-//! How much of a shard's memory is in answers to fetches that have not been taken yet, and who waits for it to come back.
+//! Limits how much of a shard's memory is borrowed by unread fetch responses, and queues the sub-fetches that wait for it.
 
 use std::collections::VecDeque;
 
@@ -6,70 +6,70 @@ use ringmain_shard::store::MemoryOwner;
 
 use super::mail::RequestNumber;
 
-/// What a shard lends at the most, unless it was given another bound; a single batch may exceed it.
+/// The default limit on a shard's borrowed memory; a single batch may exceed it.
 pub const LENT_BYTES_MAX_DEFAULT: usize = 128 * 1024 * 1024;
-/// Up to half of the bound a fetch is given as much as its connection may have; beyond, this part of it: 64 KiB by
-/// default. Clients that never read what they asked for cannot keep others from reading on.
+/// Below half of the limit, a fetch gets as much as its connection allows. Above that, it gets the limit divided by this (64 KiB by
+/// default), so that clients that never read their responses cannot starve other readers.
 const LITTLE_OF_BOUND: usize = 2048;
 
-/// What a share of a fetch may be given.
+/// How much a sub-fetch may return.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Allowance {
-    /// So many bytes at most, but one batch if there is one.
+    /// At most this many bytes, but at least one batch if there is one.
     Bytes(usize),
     /// Nothing yet.
     Wait,
 }
 
-/// The lending of one shard: by the shard whose memory it is, not the one whose client reads.
+/// Tracks borrowed memory on the shard that owns it, not on the shard whose client reads it.
 #[derive(Debug)]
 pub(crate) struct Lending {
     lent_bytes: usize,
     lent_bytes_max: usize,
-    /// In the order of their coming.
+    /// Waiting sub-fetches, in order of arrival.
     waiting: VecDeque<RequestNumber>,
-    /// How many have had to wait.
+    /// The number of sub-fetches that have had to wait.
     waits: u64,
 }
 
 impl Lending {
-    /// At most `lent_bytes_max` bytes, and one batch.
+    /// Creates a tracker with a limit of `lent_bytes_max` bytes plus one batch.
     pub(crate) fn within(lent_bytes_max: usize) -> Self {
         Self { lent_bytes: 0, lent_bytes_max, waiting: VecDeque::new(), waits: 0 }
     }
 
-    /// What a share may be given that comes now.
+    /// Returns the allowance for a newly arrived sub-fetch.
     pub(crate) fn allowance(&self) -> Allowance {
         if self.waiting.is_empty() { self.allowance_of_first() } else { Allowance::Wait }
     }
 
-    /// How many shares have had to wait.
+    /// Returns the number of sub-fetches that have had to wait.
     pub(crate) fn waits(&self) -> u64 {
         self.waits
     }
 
-    /// What is out, or set aside for what is being read.
+    /// Returns the memory that is borrowed or reserved for reads in flight.
     pub(crate) fn memory(&self) -> MemoryOwner {
         MemoryOwner { name: "lent", bytes: self.lent_bytes, bytes_max: Some(self.lent_bytes_max) }
     }
 
-    /// Whether all of it is back.
+    /// Whether all borrowed memory has been returned.
     pub(crate) fn is_settled(&self) -> bool {
         self.lent_bytes == 0
     }
 
-    /// A share waits, behind those that do already.
+    /// Adds a sub-fetch to the end of the queue.
     pub(crate) fn wait(&mut self, request: RequestNumber) {
         self.waiting.push_back(request);
         self.waits += 1;
     }
 
-    /// A share waits no longer, if it did.
+    /// Removes a sub-fetch from the queue, if it is queued.
     pub(crate) fn call_off(&mut self, request: RequestNumber) {
         self.waiting.retain(|&waiting| waiting != request);
     }
 
-    /// The next share that no longer has to wait, and the bytes it may be given.
+    /// Returns the next sub-fetch that can proceed, and its allowance in bytes.
     pub(crate) fn poll_admitted(&mut self) -> Option<(RequestNumber, usize)> {
         match self.allowance_of_first() {
             Allowance::Bytes(bytes) => self.waiting.pop_front().map(|request| (request, bytes)),
@@ -77,15 +77,15 @@ impl Lending {
         }
     }
 
-    /// Memory goes out, or is set aside for what is being read.
+    /// Accounts for memory that is borrowed or reserved for a read.
     pub(crate) fn lend(&mut self, bytes: usize) {
         self.lent_bytes += bytes;
     }
 
-    /// It is back.
+    /// Accounts for returned memory.
     ///
     /// # Panics
-    /// When more comes back than went out.
+    /// If more is returned than was borrowed.
     pub(crate) fn give_back(&mut self, bytes: usize) {
         self.lent_bytes = self.lent_bytes.checked_sub(bytes).expect("what comes back was lent");
     }

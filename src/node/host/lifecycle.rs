@@ -1,4 +1,4 @@
-//! Stopping in order: other nodes lead what was led here, what was accepted is finished, what waits is answered, the log is closed, then the loop ends.
+//! Graceful shutdown: hands over leadership, finishes accepted work, responds to waiting requests, closes the log and stops the event loop.
 
 use core::time::Duration;
 
@@ -11,25 +11,25 @@ use super::ShardHost;
 use super::faults;
 use super::mail::Mail;
 
-/// How long other nodes may take to lead what was led here. Usually they need some milliseconds.
+/// How long other nodes may take to assume this shard's leaderships. They usually need a few milliseconds.
 const LED_ELSEWHERE_WITHIN: Duration = Duration::from_secs(2);
-/// How long clients may take to fetch their last answers.
+/// How long clients may take to read their last responses.
 const DRAIN_AT_MOST: Duration = Duration::from_secs(4);
 
-/// How far the life of a shard has come.
+/// The lifecycle state of a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Life {
     /// Accepts connections.
     Serving,
-    /// Serves those that it has until other nodes lead what is led here, or this time has come.
+    /// Serves existing connections until leadership has been handed over or this deadline passes.
     HandingOver(Mono),
-    /// Finishes what was accepted; cuts connections off at this time, if it has not yet.
+    /// Finishes accepted work, and closes the remaining connections at this deadline (`None` once it has).
     Draining(Option<Mono>),
-    /// Asks nothing more; serves what other shards still ask.
+    /// Sends no more requests, but still serves those of other shards.
     Drained,
     /// The log is being closed.
     Closing,
-    /// It is over.
+    /// Shutdown is complete.
     Stopped,
 }
 
@@ -42,7 +42,7 @@ impl Life {
         }
     }
 
-    /// Whether clients are served as ever.
+    /// Whether clients are served normally.
     pub(crate) const fn is_serving(self) -> bool {
         matches!(self, Self::Serving | Self::HandingOver(_))
     }
@@ -63,7 +63,7 @@ impl ShardHost {
         }
     }
 
-    /// Goes on to stop when other nodes lead what was led here.
+    /// Starts draining once leadership has been handed over or the deadline has passed.
     pub(crate) fn poll_handing_over(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         let Life::HandingOver(until) = self.life else { return };
         if until <= now || self.state.cluster.as_ref().is_none_or(|cluster| cluster.replicas.has_left()) {
@@ -71,7 +71,7 @@ impl ShardHost {
         }
     }
 
-    /// Takes nothing more from clients.
+    /// Stops accepting requests from clients.
     fn drain(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         self.life = Life::Draining(Some(now + DRAIN_AT_MOST));
         for (&id, connection) in &mut self.clients.connections {
@@ -83,7 +83,7 @@ impl ShardHost {
         }
     }
 
-    /// Goes on to the next stage of stopping if this one is over.
+    /// Advances to the next shutdown stage if the current one is complete.
     pub(crate) fn poll_life(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         if self.life.is_serving() {
             return;
@@ -100,7 +100,7 @@ impl ShardHost {
                 let copies: Vec<_> = copies.into_iter().map(Partition::id).collect();
                 copies.into_iter().for_each(|id| self.state.store.step_down(id));
             }
-            // What others have lent goes back first.
+            // First return the memory borrowed from other shards.
             self.poll_fetch_post(effects);
             let is_idle = self.peers.is_idle() && self.transactions.is_idle();
             if self.clients.connections.is_empty() && self.requests.are_for_other_nodes() && is_idle {

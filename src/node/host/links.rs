@@ -1,4 +1,4 @@
-//! Other nodes: what happens on connections with them goes to [`Links`].
+//! Configures a shard for cluster operation and routes the events of connections with other nodes to [`Links`].
 
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::{Event, Listener};
@@ -11,7 +11,7 @@ use crate::host::StartHistory;
 use crate::peer::{Links, Proof};
 
 impl ShardHost {
-    /// The same shard as one of a node that has peers.
+    /// Turns this shard into a shard of a node that has peers.
     #[must_use]
     pub fn linked(self, mut links: Links) -> Self {
         links.set_instance(self.state.identity.seed);
@@ -21,12 +21,12 @@ impl ShardHost {
         let mut host = self;
         (host.state.cluster, host.state.links) = (Some(cluster), Some(links));
         host.state.growth.site.port = port;
-        // There is no connection yet that would have to end.
+        // No connections exist yet, so there are none to close.
         host.state.follow_members(&mut Vec::new());
         host
     }
 
-    /// The same; other nodes find it at `host` if that is known, and it is in that rack.
+    /// Sets the `host` at which other nodes reach this one, if known, and the node's rack.
     #[must_use]
     pub fn with_site(mut self, host: Option<String>, rack: Option<String>) -> Self {
         (self.state.growth.site.host, self.state.growth.site.rack) = (host.unwrap_or_default(), rack);
@@ -34,7 +34,7 @@ impl ShardHost {
         self
     }
 
-    /// The same as a node that is alone until another one asks to join it. To be called behind all that is said of other nodes.
+    /// Makes the node run standalone until another node asks to join it. Call this after all other cluster settings.
     #[must_use]
     pub fn alone_for_now(mut self) -> Self {
         self.state.cluster.iter_mut().for_each(|cluster| cluster.lease.starts_valid = true);
@@ -49,7 +49,7 @@ impl ShardHost {
         self
     }
 
-    /// The same, reading old records for copies on other nodes at so many bytes a second.
+    /// Sets the rate, in bytes per second, at which old records are read for replicas on other nodes.
     #[must_use]
     pub fn with_catch_up_rate(mut self, bytes_per_second: u64) -> Self {
         if let Some(cluster) = &mut self.state.cluster {
@@ -58,7 +58,7 @@ impl ShardHost {
         self
     }
 
-    /// The same; native clients of other nodes are told to look for this one at `host`, instead of where those find it.
+    /// Sets the `host` that other nodes advertise for this one to their native clients, instead of the address they use themselves.
     #[must_use]
     pub fn with_native_host(mut self, host: String) -> Self {
         if let Some(cluster) = &mut self.state.cluster {
@@ -67,7 +67,7 @@ impl ShardHost {
         self
     }
 
-    /// The same; where most disks are lost for good, it goes on with what it has.
+    /// Sets whether the node continues with the data it has when a majority of the disks is permanently lost.
     #[must_use]
     pub fn with_loss_accepted(mut self, is_accepted: bool) -> Self {
         if let Some(cluster) = &mut self.state.cluster {
@@ -76,7 +76,7 @@ impl ShardHost {
         self
     }
 
-    /// Sets the earlier starts on this data directory, which are compared with what other nodes remember of it.
+    /// Sets the previous runs on this data directory, which are compared with what other nodes remember of it.
     #[must_use]
     pub fn with_former_ends(mut self, history: impl Into<StartHistory>) -> Self {
         if let Some(cluster) = &mut self.state.cluster {
@@ -85,12 +85,12 @@ impl ShardHost {
         self
     }
 
-    /// Its connections with other nodes; none where it has no peers.
+    /// Returns the connections with other nodes, or `None` if the node has no peers.
     pub fn links(&self) -> Option<&Links> {
         self.state.links.as_ref()
     }
 
-    /// Deals with an event of a connection with another node; gives any other back.
+    /// Handles an event of a connection with another node. Returns any other event unchanged.
     pub(super) fn handle_link<'a>(
         &mut self,
         now: Now,
@@ -124,12 +124,12 @@ impl ShardHost {
             }
             other => return Some(other),
         }
-        // Before anything is sent on a new connection: another process may be there.
+        // Must happen before anything is sent on a new connection: the peer may be a different process now.
         self.handle_link_events(now.mono, effects);
         None
     }
 
-    /// Dials and sends what is due.
+    /// Starts the connection attempts and sends that are due.
     pub(super) fn poll_links(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         if let Some(links) = &mut self.state.links {
             links.poll(now, effects);

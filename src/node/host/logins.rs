@@ -1,4 +1,4 @@
-//! Logins on the connections of a shard.
+//! Authenticates the client connections of a shard.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
@@ -25,27 +25,27 @@ use crate::host::components::{AccessControl, Clients};
 use crate::kafka::sasl::answer_kafka_login;
 use crate::native::vouching::login_stamp;
 
-/// Whoever has to log in is to have done so within this time.
+/// The time within which a client must log in, if it has to.
 const LOGGED_IN_WITHIN: Duration = Duration::from_secs(10);
-/// Whoever is refused has so long to hear of it.
+/// How long a rejected client's connection stays open so that it can read the rejection.
 const HEARD_WITHIN: Duration = Duration::from_millis(100);
-/// Connections of clients that are to log in. Where there are more, the one goes that has had most time for it.
+/// Maximum number of connections waiting to log in. Beyond it, the oldest is closed.
 const STRANGERS_MAX: usize = 4_096;
 
-/// What one shard has to do with logins.
+/// The authentication state of one shard.
 #[derive(Debug, Default)]
 pub(crate) struct LoginDesk {
     pub(crate) logins: Logins,
-    /// For whom there is room at all.
+    /// Enforces the connection limits.
     pub(crate) seating: Seating,
-    /// Connections whose clients have to log in, and by when.
+    /// Connections that have to log in, with their deadlines.
     expected: VecDeque<(Mono, ConnectionId)>,
-    /// Connections whose clients were refused, and when they end.
+    /// Connections whose clients were rejected, with the times at which they are closed.
     dismissed: VecDeque<(Mono, ConnectionId)>,
-    /// Connections whose failed login is not reported yet, by when it will be. Each has an empty response reserved in front of the
-    /// refusal, which holds that back.
+    /// Connections whose failed login is not reported yet, keyed by when it will be. Each has an empty response reserved ahead of the
+    /// rejection, which holds it back.
     delayed: BTreeMap<(Mono, ConnectionId), AnswerKey>,
-    /// Passwords that are being checked, by the number of that.
+    /// Password checks in progress, by check number.
     checks: BTreeMap<u64, Check>,
     checks_begun: u64,
     failed: u64,
@@ -55,23 +55,23 @@ pub(crate) struct LoginDesk {
 /// A password that is being checked.
 #[derive(Debug)]
 struct Check {
-    /// Who says that it is his.
+    /// The client that presented the password.
     from: Requester,
     reply: Reply,
     origin: Origin,
 }
 
-/// Where a password to be checked has come from.
+/// The origin of a password to be checked.
 #[derive(Debug)]
 enum Origin {
     /// From a client that logs in on its own connection. The key is that of the empty response that can delay a refusal.
     Client(AnswerKey),
-    /// From the gateway, which has throttled this login of its caller already.
+    /// From the gateway, which has already throttled its caller's login.
     Gateway(Login),
 }
 
 impl LoginDesk {
-    /// Somebody has connected: who he is by his certificate, and whether he has to log in. Where certificates are asked for, one without any
+    /// Identifies a new client by its certificate and returns whether it has to log in. If certificates are requested, a client without one
     /// may log in instead.
     pub(crate) fn meet(&mut self, now: Mono, client: &mut Requester) -> bool {
         let Logins { demand, certificates, .. } = &self.logins;
@@ -88,14 +88,14 @@ impl LoginDesk {
         is_stranger
     }
 
-    /// When somebody has had time enough to log in, or to hear that he may not.
+    /// Returns the next deadline, such as a login timeout or the close of a rejected connection.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         let fronts = [self.expected.front(), self.dismissed.front()];
         let fronts = fronts.into_iter().chain([self.delayed.keys().next()]).flatten().map(|(due, _)| *due);
         fronts.chain(self.seating.deadline()).chain(self.failure_log.deadline()).min()
     }
 
-    /// Passes the result of a password check through the throttle. Returns what the client is to hear, and after what delay.
+    /// Passes the result of a password check through the throttle. Returns the result to send to the client, and after what delay.
     fn throttle<T>(
         &mut self,
         now: Mono,
@@ -114,14 +114,14 @@ impl LoginDesk {
         (result, Duration::ZERO)
     }
 
-    /// The throttle does not admit a login: the client is to try again later, and learns nothing about its password.
+    /// Rejects a login that the throttle does not admit: the client is to retry later, and learns nothing about its password.
     fn reject<T>(
         &mut self,
         now: Mono,
         from: &Requester,
         (way, user): (Way, &str),
     ) -> (Result<T, Refusal>, Duration) {
-        let why = "too many have failed before, so the password was not checked";
+        let why = "too many earlier logins have failed, so the password was not checked";
         self.log_failure(now, from, (Some(way), Some(user)), why);
         (Err(Refusal::NotNow), REJECTION_DELAY)
     }
@@ -141,7 +141,7 @@ impl LoginDesk {
         }
     }
 
-    /// Logs a refusal, unless the client is only asked to come back.
+    /// Logs a refusal, unless the client is only asked to retry.
     fn log_refusal(
         &mut self,
         now: Mono,
@@ -170,14 +170,14 @@ impl LoginDesk {
         });
     }
 
-    /// Logins that have failed since the start.
+    /// Returns the number of failed logins since startup.
     pub(crate) fn failed(&self) -> u64 {
         self.failed
     }
 }
 
 impl ShardHost {
-    /// The same shard, whose clients log in like that.
+    /// Sets how clients authenticate.
     #[must_use]
     pub fn with_logins(mut self, logins: Logins) -> Self {
         self.access.login_desk.logins = logins;
@@ -185,7 +185,7 @@ impl ShardHost {
         self
     }
 
-    /// Clients that have yet to log in, and how many there may be. Only where clients can do that.
+    /// Returns counters for the clients that have yet to log in, and their limit. Empty if authentication is off.
     pub(crate) fn login_counters(&self) -> impl Iterator<Item = Counter> {
         let has_logins = self.access.login_desk.logins.demand != Demand::Off;
         let is_stranger = |connection: &&Connection| connection.phase() == Phase::LoggingIn;
@@ -196,8 +196,8 @@ impl ShardHost {
         counters.map(|(name, value)| Counter { name: name.to_owned(), value })
     }
 
-    /// A client is not let in, and has been answered so. Its connection ends a moment later: some clients drop what arrives together with
-    /// the end, and would try again for ever.
+    /// Closes a client's connection shortly after its rejection was sent. Some clients discard data that arrives together with the close,
+    /// and would retry forever.
     pub(crate) fn dismiss(&mut self, now: Mono, id: ConnectionId) {
         let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         let leaves_at = now + HEARD_WITHIN;
@@ -206,11 +206,11 @@ impl ShardHost {
         self.access.login_desk.dismissed.push_back((leaves_at, id));
     }
 
-    /// Connections end whose clients have to log in and do not, or could not.
+    /// Closes the connections of clients that did not log in in time or were rejected.
     pub(crate) fn cut_off_strangers(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         self.cut_off_unseated(now, effects);
         self.access.login_desk.log_repeats(now);
-        // A node that stops does not wait for delays.
+        // A node that is stopping does not wait for delays.
         while let Some(delayed) = self.access.login_desk.delayed.first_entry()
             && (delayed.key().0 <= now || !self.life.is_serving())
         {
@@ -233,7 +233,7 @@ impl ShardHost {
         }
     }
 
-    /// Ends the connection with a seat that has had most time to log in, and frees that seat at once. Whether there is one.
+    /// Closes the oldest unauthenticated connection that holds a permit, and frees the permit immediately. Returns whether there was one.
     pub(super) fn unseat_oldest_stranger(&mut self, effects: &mut Effects<Mail>) -> bool {
         let LoginDesk { expected, seating, .. } = &mut self.access.login_desk;
         for (place, &(_, id)) in expected.iter().enumerate() {
@@ -250,24 +250,24 @@ impl ShardHost {
         false
     }
 
-    /// A user's password was changed or removed: the connections that have logged in with a password end.
+    /// Closes the password-authenticated connections of a user whose password was changed or removed.
     pub(crate) fn cut_off_user(&mut self, name: &str, effects: &mut Effects<Mail>) {
         if let Some(voucher) = &self.access.login_desk.logins.voucher {
             voucher.note_password_change();
         }
-        // A certificate needs no record here to say who its holder is.
+        // Certificate authentication does not depend on the stored user record.
         let is_its = |connection: &Connection| {
             connection.admission.session.is_some() && connection.client().user.as_deref() == Some(name)
         };
         let connections = self.clients.connections.iter().filter(|(_, connection)| is_its(connection));
         for id in connections.map(|(&id, _)| id).collect::<Vec<_>>() {
-            // What it has asked before is still answered: it may be this very change.
+            // Outstanding requests still get responses: one of them may be this very change.
             self.handle_end(id, effects);
             self.clients.touched.push(id);
         }
     }
 
-    /// The next message of a login.
+    /// Handles the next message of a login.
     pub(crate) fn go_on_with_login(
         &mut self,
         now: Mono,
@@ -285,7 +285,7 @@ impl ShardHost {
             let delay;
             (step, delay) = match step {
                 Ok(Step::Challenge(_)) => (step, Duration::ZERO),
-                // The result is throttled when it is known. This saves computing one that would be rejected.
+                // The result is throttled once it is known. This check avoids computing one that would be rejected.
                 Ok(Step::Check(_))
                     if self.access.login_desk.logins.throttle.would_admit(now, user, from.address()) =>
                 {
@@ -302,7 +302,7 @@ impl ShardHost {
             }
         }
         if matches!(step, Err(Refusal::WrongProof)) && self.state.may_lack_topics() {
-            // Nor may it know of a user, and clients never come back whose password is wrong.
+            // A node with stale metadata may not know the user either, and clients never retry after a wrong password.
             step = Err(Refusal::NotNow);
         }
         if let (Ok(Step::Known(user, _)), Some(way)) = (&step, way) {
@@ -314,16 +314,16 @@ impl ShardHost {
         step
     }
 
-    /// A client has proved that it is this user.
+    /// Starts the session of a client that has authenticated as `user`.
     fn admit(&mut self, now: Mono, from: &Requester, user: Arc<str>, way: Way) -> Result<(), Refusal> {
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Ok(()) };
-        // Native clients are never told to log in again.
+        // Native clients are never required to reauthenticate.
         let lifetime =
             self.access.login_desk.logins.lifetime.filter(|_| connection.protocol() == Protocol::Kafka);
         connection.begin_session(Session::new(user, way, now, lifetime))
     }
 
-    /// Checks a password beside the loop. What the client sends meanwhile waits for the answer.
+    /// Checks a password off the event loop. The client's later requests wait for the response.
     pub(crate) fn check_password(
         &mut self,
         from: &Requester,
@@ -338,10 +338,11 @@ impl ShardHost {
         self.access.login_desk.begin_check(pending, check, effects);
     }
 
-    /// The gateway asks whether somebody knows a user's password: `caller` says who and where. What it asks next is not held up.
+    /// Checks a user's password for the gateway; `caller` identifies the gateway's client and its address. The gateway's later requests are
+    /// not blocked.
     ///
     /// # Errors
-    /// When that cannot be.
+    /// Returns an error if the login is rejected before the password can be checked.
     pub(crate) fn check_callers_password(
         &mut self,
         now: Mono,
@@ -372,7 +373,7 @@ impl ShardHost {
         }
     }
 
-    /// A password is checked.
+    /// Handles the result of a password check.
     pub(crate) fn handle_password_checked(
         &mut self,
         now: Mono,
@@ -394,7 +395,7 @@ impl ShardHost {
                 outcome.downcast().is_ok_and(|is_right| *is_right),
                 self.state.catalog.users(),
             ),
-            // Too many are checked at a time.
+            // Too many checks are in progress.
             Err(_) => Err(Refusal::NotNow),
         };
         if let Origin::Client(gate) = origin {
@@ -424,12 +425,13 @@ impl ShardHost {
 }
 
 impl Clients {
-    /// Whether a client is served nothing before it has logged in.
+    /// Whether the client must log in before it is served anything else.
     pub(crate) fn is_stranger(&self, from: &Requester) -> bool {
         self.connections.get(&from.connection).is_some_and(|found| found.phase() == Phase::LoggingIn)
     }
 
-    /// A client says how it wants to log in. Whether it may: not while it is at it, and again only where it has to.
+    /// Starts a login with the given mechanism. Returns whether that is allowed: not during another login, and again only if
+    /// reauthentication is required.
     pub(crate) fn begin_login(&mut self, now: Mono, from: &Requester, way: Way) -> bool {
         let connection = self.connections.get_mut(&from.connection);
         let admission = connection.map(|connection| &mut connection.admission);
@@ -439,33 +441,33 @@ impl Clients {
 }
 
 impl AccessControl {
-    /// A client is refused because it has not logged in: many only tell their people that time is over.
+    /// Logs that a client was rejected for not logging in, since many clients only report a timeout to their users.
     pub(crate) fn tell_nameless(&mut self, now: Mono, from: &Requester) {
-        // One with a certificate may wonder why.
+        // A client with a certificate needs a more specific reason.
         let has_certificate = from.certificate().is_some();
         let refusal = if has_certificate { Refusal::Nameless } else { Refusal::NotTried };
         self.login_desk.log_refusal(now, from, (None, None), refusal);
     }
 }
 
-/// The user and the client's address, for the log.
+/// Returns the user name and the client's address, for the log.
 fn names_of(source: &Source) -> (&str, String) {
     let client = source.address.map_or_else(|| "-".to_owned(), |address| address.to_string());
     (source.user.as_deref().unwrap_or("-"), client)
 }
 
-/// Why, for the log: clients are told the same of each.
+/// Returns the reason for a refusal, for the log only: clients get the same message for each.
 const fn words(refusal: Refusal) -> &'static str {
     match refusal {
         Refusal::WrongProof => "the user or the password is wrong",
         Refusal::Nameless => {
-            "the client's certificate is no user's, by --tls-user-rules, and it has not logged in otherwise"
+            "--tls-user-rules maps the client's certificate to no user, and it has not logged in otherwise"
         }
         Refusal::Malformed => "the client's message is malformed",
-        Refusal::NotOffered => "the client wants what is not offered",
-        Refusal::Changed => "the client answers another login",
+        Refusal::NotOffered => "the client requested something that is not offered",
+        Refusal::Changed => "the client's response belongs to another login",
         Refusal::OtherUser => "the client logs in again, as another user",
-        Refusal::NotTried => "the client asks for something without one",
-        Refusal::NotNow => "nobody can tell now",
+        Refusal::NotTried => "the client sent a request without logging in",
+        Refusal::NotNow => "the login cannot be verified now",
     }
 }

@@ -1,7 +1,7 @@
-//! Answers that take long to make: they are made in pieces, turn by turn, so that they hold nobody else up.
+//! Builds expensive responses incrementally, over several event loop iterations, so that they do not delay other clients.
 //!
-//! Each piece tells things as they are when it is made. A client is read no further until it has its answer, so the memory that such
-//! answers take before they are sent is that of one for each connection.
+//! Each chunk reflects the state at the time it is built. A connection is not read until its response is complete, so at most one such
+//! response per connection occupies memory before it is sent.
 
 use core::fmt::Debug;
 use std::collections::VecDeque;
@@ -14,38 +14,38 @@ use super::connection::{AnswerKey, Segment};
 use super::dispatch::Flow;
 use super::requester::Requester;
 
-/// An answer in the making.
+/// A response that is built incrementally.
 pub(crate) trait LongAnswer: Debug {
-    /// Goes on as far as that is allowed, and gives the answer once it is whole.
+    /// Continues within the allowance, and returns the response once it is complete.
     fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>>;
 
-    /// Memory that it takes until then.
+    /// Returns the memory that the partial response holds.
     fn bytes(&self) -> usize;
 }
 
-/// Steps for one of several answers at a time: a short one does not wait until all long ones are whole that were asked for before.
+/// Steps that one response gets at a time, so that a short one does not wait for all earlier long ones to complete.
 const SHARE_STEPS: usize = 250;
 
-/// Those of one shard that are not whole yet, each in its turn.
+/// The incomplete responses of one shard, served round-robin.
 #[derive(Debug, Default)]
 pub(crate) struct LongAnswers {
     begun: VecDeque<(AnswerKey, Box<dyn LongAnswer>)>,
 }
 
 impl LongAnswers {
-    /// Memory that their pieces take.
+    /// Returns the memory that the partial responses hold.
     pub(crate) fn bytes(&self) -> usize {
         self.begun.iter().map(|(_, answer)| answer.bytes()).sum()
     }
 
-    /// At once, if there is one to go on with.
+    /// Returns an immediate deadline if any response is incomplete.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         (!self.begun.is_empty()).then_some(Mono(0))
     }
 }
 
 impl ShardHost {
-    /// Answers the request that is being looked at.
+    /// Responds incrementally to the request that is being processed.
     pub(crate) fn answer_in_pieces(&mut self, from: &Requester, answer: impl LongAnswer + 'static) -> Flow {
         if let Some(connection) = self.clients.connections.get_mut(&from.connection) {
             let key = connection.reserve_answer();
@@ -54,7 +54,7 @@ impl ShardHost {
         Flow::Next
     }
 
-    /// Makes an answer: at once if this turn has time for all of it, otherwise that goes on in the next ones.
+    /// Builds a response: immediately if this iteration's budget allows, otherwise over the following iterations.
     pub(crate) fn make_answer(&mut self, key: AnswerKey, mut answer: impl LongAnswer + 'static) {
         let mut left = self.clients.turns.left();
         let made = self.go_on_with(&mut answer, &mut left);
@@ -78,13 +78,13 @@ impl ShardHost {
         made
     }
 
-    /// Goes on with answers that are not whole, as far as one turn has time for that.
+    /// Continues the incomplete responses within the budget of one iteration.
     pub(crate) fn poll_long_answers(&mut self) {
         let mut left = Allowance::new(self.clients.turns.steps());
         while left.is_left()
             && let Some((key, mut answer)) = self.clients.long_answers.begun.pop_front()
         {
-            // Nobody is left whom it could be given.
+            // The client has disconnected.
             if !self.clients.connections.contains_key(&key.connection) {
                 continue;
             }

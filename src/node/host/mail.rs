@@ -1,4 +1,4 @@
-//! What shards tell each other.
+//! The messages that the shards of a node exchange.
 
 use ringmain_access::quotas::meters::Used;
 use ringmain_metadata::controller::Command;
@@ -20,192 +20,192 @@ use crate::hot::Pace;
 use crate::metadata::post::MetadataPost;
 use crate::transactions::TransactionPost;
 
-/// Produce requests one shard may have with another at a time. They may wait there until its store has room. At the limit the
-/// connection that has the next one waits.
+/// Maximum number of produce requests in flight from one shard to another, where they may wait for store capacity. At the limit, the
+/// connection with the next request waits.
 pub const PRODUCES_MAX: usize = 256;
-/// The same of requests that need no room, fetches apart: batches that wait do not hold them up.
+/// Maximum number of other requests in flight, excluding fetches. These need no store capacity, so waiting batches do not block them.
 pub const REQUESTS_MAX: usize = 128;
 
-/// Kinds of letters: about fetches, groups, transactions, metadata and quotas.
+/// The number of envelope kinds: fetches, groups, transactions, metadata and quotas.
 const LETTER_KINDS: usize = 5;
-/// Messages of which one is on its way at a time: `Applied`, `FormerLogsSettled` and `Drained`.
+/// The number of message kinds of which at most one is in flight: `Applied`, `FormerLogsSettled` and `Drained`.
 const SINGLE_KINDS: usize = 3;
 
-/// Room in each direction between two shards. Whoever sends has counted, so a queue never fills: a request and its answer
-/// once for either side; letters, and of each kind two that only say what was taken; and what is said once.
+/// Queue capacity in each direction between two shards. Senders respect the limits, so a queue never fills. It covers the requests and
+/// responses of both sides, the envelopes plus two pure acknowledgements per kind, and the single messages.
 pub const QUEUE_ROOM: usize =
     2 * (PRODUCES_MAX + REQUESTS_MAX) + LETTER_KINDS * (LETTERS_MAX + 2) + SINGLE_KINDS;
 
-/// What a shard may be asked about itself.
+/// A query for a shard's own state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Question {
-    /// What it holds and has done.
+    /// The shard's statistics.
     Stats,
     /// How long produce requests spend in each of their stages.
     Stages,
-    /// How the replicas of a topic stand.
+    /// The state of a topic's replicas.
     Replicas(TopicId),
-    /// Which nodes there are, and what is wrong between them.
+    /// The nodes of the cluster, and any problems between them.
     Cluster,
-    /// What carries out the IO of each node.
+    /// The IO driver of each node.
     Drivers,
-    /// How much it keeps of each partition.
+    /// The stored size of each partition.
     Sizes,
-    /// How the metadata log stands.
+    /// The state of the metadata log.
     Quorum,
-    /// Where partitions are, and what moves.
+    /// The placement of partitions, and the moves in progress.
     Layout {
-        /// All of them are wanted.
+        /// Include all topics.
         with_topics: bool,
     },
-    /// What has no leader.
+    /// The partitions without a leader.
     Loss,
-    /// Which partitions take most of its work.
+    /// The partitions that cause most of the shard's work.
     Heat {
-        /// Other nodes are not asked.
+        /// Do not query other nodes.
         this_node_only: bool,
     },
 }
 
-/// What a shard says about itself.
+/// A shard's response to a query about its state.
 #[derive(Debug)]
 pub enum ShardReport {
-    /// Answers [`Question::Stats`].
+    /// The response to [`Question::Stats`].
     Stats(ShardStats),
-    /// Answers [`Question::Stages`].
+    /// The response to [`Question::Stages`].
     Stages(ShardStages),
-    /// Answers [`Question::Replicas`], for partitions that are led there.
+    /// The response to [`Question::Replicas`], for the partitions that the shard leads.
     Replicas(Vec<PartitionReplicas>),
-    /// Answers [`Question::Cluster`].
+    /// The response to [`Question::Cluster`].
     Cluster(ClusterDescription),
-    /// Answers [`Question::Drivers`].
+    /// The response to [`Question::Drivers`].
     Drivers(DriversResponse),
-    /// Answers [`Question::Sizes`]: bytes of batches.
+    /// The response to [`Question::Sizes`], in bytes of batches.
     Sizes(Vec<(PartitionId, u64)>),
-    /// Answers [`Question::Quorum`].
+    /// The response to [`Question::Quorum`].
     Quorum(MetadataLog),
-    /// Answers [`Question::Layout`].
+    /// The response to [`Question::Layout`].
     Layout(Box<LayoutResponse>),
-    /// Answers [`Question::Loss`], for the copies that it has; whether it is the first shard, which knows the rest.
+    /// The response to [`Question::Loss`] for the shard's replicas, and whether it is the first shard, which supplies the remaining fields.
     Loss(Box<RecoverResponse>, bool),
-    /// Answers [`Question::Heat`]; none for a shard of another node that has not.
+    /// The response to [`Question::Heat`]; `None` for a shard of another node that did not respond.
     Heat(Option<ShardHeat>),
 }
 
-/// How the metadata log stands.
+/// The state of the metadata log.
 #[derive(Clone, Debug, Default)]
 pub struct MetadataLog {
-    /// Its end on this node.
+    /// Its end offset on this node.
     pub end: Offset,
-    /// Up to where this node knows it to be committed.
+    /// The offset up to which this node knows it to be committed.
     pub high_watermark: Offset,
-    /// Its copies, as whoever leads it has told.
+    /// Its replicas, as reported by its leader.
     pub replicas: Vec<PartitionReplicas>,
 }
 
-/// One message.
+/// A message from one shard to another.
 #[derive(Debug)]
 pub enum Mail {
-    /// Append batches to partitions you own. Answered with `Produced`.
+    /// Requests appending batches to the receiver's partitions. The response is `Produced`.
     Produce {
         /// The sender's request.
         request: RequestNumber,
-        /// When they are settled.
+        /// The acknowledgement level at which the batches complete.
         acks: Acks,
-        /// One at least.
+        /// At least one.
         batches: Vec<ForwardedBatch>,
-        /// When.
+        /// When the message was sent.
         sent: Mono,
     },
-    /// Answers `Produce` when all its batches are settled.
+    /// The response to `Produce`, sent when all its batches have completed.
     Produced {
         /// The request.
         request: RequestNumber,
-        /// What became of them, with their places in the request.
+        /// The result of each batch, with its index in the request.
         parts: Vec<(u32, ProducedPart)>,
-        /// What you may let through for my hot partitions, while they are pushed back here or by their leaders.
+        /// The rates that the receiver may admit for the sender's hot partitions, while the sender or their leaders throttle them.
         paces: Vec<Pace>,
-        /// When.
+        /// When the message was sent.
         sent: Mono,
     },
-    /// What is to be said about fetches of your clients and of mine.
+    /// Messages about fetches of either shard's clients.
     Fetches {
-        /// All of it.
+        /// The envelope with the messages.
         letter: Letter<FetchPost>,
     },
-    /// Find offsets in partitions you own. Answered with `ListedOffsets`.
+    /// Requests offset lookups in the receiver's partitions. The response is `ListedOffsets`.
     ListOffsets {
         /// The sender's request.
         request: RequestNumber,
-        /// What to find, with its place in the request.
+        /// The lookups, each with its index in the request.
         parts: Vec<(u32, OffsetWanted)>,
     },
-    /// Answers `ListOffsets`.
+    /// The response to `ListOffsets`.
     ListedOffsets {
         /// The request.
         request: RequestNumber,
-        /// What was found, with its place in the request.
+        /// The results, each with its index in the request.
         parts: Vec<(u32, Result<OffsetFound, Reason>)>,
     },
-    /// Do this with partitions you own. Answered with `TasksDone`.
+    /// Requests running tasks on the receiver's partitions. The response is `TasksDone`.
     Tasks {
         /// The sender's request.
         request: RequestNumber,
-        /// What to do, with its place in the request.
+        /// The tasks, each with its index in the request.
         tasks: Vec<(u32, PartitionId, PartitionTask)>,
     },
-    /// Answers `Tasks` when all are done.
+    /// The response to `Tasks`, sent when all are done.
     TasksDone {
         /// The request.
         request: RequestNumber,
-        /// What came of them, with their places in the request.
+        /// The results, each with its index in the request.
         parts: Vec<(u32, TaskResult)>,
     },
-    /// Say what you hold and have done, or how long it took. Answered with `Stats`.
+    /// Queries the receiver's state, such as statistics or latencies. The response is `Stats`.
     AskStats {
         /// The sender's request.
         request: RequestNumber,
-        /// Which of both.
+        /// What to report.
         question: Question,
     },
-    /// Answers `AskStats`.
+    /// The response to `AskStats`.
     Stats {
         /// The request.
         request: RequestNumber,
-        /// The answer.
+        /// The report.
         report: ShardReport,
     },
-    /// To the controller: decide on this. Answered with a line of `Metadata`.
+    /// Submits a command to the controller. The response is a message in `Metadata`.
     Command {
         /// The sender's request.
         request: RequestNumber,
-        /// What to decide on.
+        /// The command.
         command: Command,
     },
-    /// What was decided, and who leads.
+    /// Controller decisions and leadership changes.
     Metadata {
-        /// All of it.
+        /// The envelope with the messages.
         letter: Letter<MetadataPost>,
     },
-    /// Answers a change from the controller that `Metadata` has brought.
+    /// Acknowledges a controller change that was delivered by `Metadata`.
     Applied,
-    /// Questions to your coordinators, and answers to yours.
+    /// Requests to the receiver's group coordinators, and responses to its requests.
     Groups {
-        /// All of them.
+        /// The envelope with the messages.
         letter: Letter<GroupPost>,
     },
-    /// Questions about transactions, and answers.
+    /// Transaction requests and responses.
     Transactions {
-        /// All of them.
+        /// The envelope with the messages.
         letter: Letter<TransactionPost>,
     },
-    /// What I have served of quotas.
+    /// The sender's quota usage.
     Quotas {
-        /// All of it.
+        /// The envelope with the messages.
         letter: Letter<Used>,
     },
-    /// To shard 0: nothing here rests on logs of former starts any more. Sent once.
+    /// Notifies shard 0 that the sender no longer depends on the logs of previous runs. Sent once.
     FormerLogsSettled,
-    /// I will ask nothing more: stopping.
+    /// The sender is stopping and will send no more requests.
     Drained,
 }

@@ -105,41 +105,41 @@ use throttling::Throttling;
 pub use truncation::Truncated;
 use turns::Turns;
 
-/// Who this shard is.
+/// Identifies a shard within its node and cluster.
 #[derive(Clone, Debug)]
 pub struct Identity {
-    /// Names the cluster for ever.
+    /// The permanent ID of the cluster.
     pub cluster_id: [u8; 16],
     /// The node.
     pub node: NodeId,
-    /// This shard of it.
+    /// This shard's number within the node.
     pub shard: ShardId,
-    /// How many shards it has.
+    /// The number of shards on the node.
     pub shards: u16,
-    /// Where each listens.
+    /// The endpoint on which each shard listens.
     pub endpoints: Vec<ShardEndpoint>,
     /// Largest frame accepted, in bytes.
     pub frame_bytes_max: u32,
-    /// Distinguishes this start of the node from all others; topic ids follow from it.
+    /// Unique to this run of the node; topic IDs are derived from it.
     pub seed: u64,
 }
 
-/// Everything that a shard starts with.
+/// The configuration and recovered state that a shard starts with.
 #[derive(Debug)]
 pub struct HostConfig {
-    /// Who it is.
+    /// The shard's identity.
     pub identity: Identity,
-    /// How its store is run.
+    /// The configuration of its store.
     pub store: StoreConfig,
-    /// Bytes of its memory that may be in answers which clients have not taken, and one batch.
+    /// Limit on the shard's memory held by responses that clients have not read yet, in bytes. May be exceeded by one batch.
     pub lent_bytes_max: usize,
     /// The topics, as the metadata log holds them.
     pub catalog: Catalog,
-    /// Its partitions, as recovery found them: all that the catalog gives it, and for shard 0 the metadata log.
+    /// The recovered partitions: all that the catalog assigns to this shard, plus the metadata log on shard 0.
     pub partitions: Vec<Partition>,
     /// Partitions of the whole node that were found damaged.
     pub damaged: BTreeSet<PartitionId>,
-    /// Logs of former starts, for shard 0.
+    /// The WAL files of previous runs. Set on shard 0 only.
     pub former_logs: Option<FormerLogs>,
 }
 
@@ -163,14 +163,14 @@ pub struct ShardHost {
     pub(crate) kafka: KafkaSettings,
     pub(crate) transactions: Transactions,
     pub(crate) traces: Option<Box<crate::traces::Traces>>,
-    /// On shard 0.
+    /// Set on shard 0 only.
     pub(crate) former_logs: Option<FormerLogRemoval>,
-    /// Shard 0 knows that nothing here rests on logs of former starts.
+    /// Whether shard 0 has been notified that this shard no longer depends on the WAL files of previous runs.
     pub(crate) told_former_logs: bool,
 }
 
 impl ShardHost {
-    /// A shard that serves as soon as its log is ready; see [`is_ready`](Self::is_ready).
+    /// Creates a shard that serves as soon as its log is ready; see [`is_ready`](Self::is_ready).
     pub fn new(config: HostConfig) -> Self {
         let topics: Vec<TopicId> = config.catalog.topics().map(|topic| topic.id).collect();
         let mut host = Self::of(config);
@@ -240,22 +240,22 @@ impl ShardHost {
         }
     }
 
-    /// Whether records can be appended: the first log file is there.
+    /// Whether records can be appended, which requires the first log file to exist.
     pub fn is_ready(&self) -> bool {
         self.state.store.is_ready()
     }
 
-    /// Its partitions and log, for tests and figures.
+    /// Returns the shard's store, for tests and statistics.
     pub fn store(&self) -> &Store {
         &self.state.store
     }
 
-    /// Faults of the disk met since the start: damage found, reads that failed.
+    /// Returns the number of storage faults since startup: corruption found and failed reads.
     pub fn storage_faults(&self) -> u64 {
         self.faults.met()
     }
 
-    /// Keeps no more than so many segment files open for reading.
+    /// Limits the number of segment files kept open for reading.
     pub fn set_segment_files_max(&mut self, files_max: usize) {
         self.state.store.set_segment_files_max(files_max);
     }
@@ -265,22 +265,22 @@ impl ShardHost {
         self.transactions.timeout_max = timeout;
     }
 
-    /// Room is kept in the data directory from now on.
+    /// Records that free space is reserved in the data directory from now on.
     pub fn set_room_kept(&mut self) {
         self.state.store.set_room_kept();
     }
 
-    /// The broker wrote last at `time`.
+    /// Sets the time of the broker's last write.
     pub fn set_last_seen(&mut self, time: TimestampMs) {
         self.state.store.set_last_seen(time);
     }
 
-    /// Its topics.
+    /// Returns the topic catalog.
     pub fn catalog(&self) -> &Catalog {
         &self.state.catalog
     }
 
-    /// Lets the records of a partition of this shard below `offset` go.
+    /// Advances the log start offset of one of this shard's partitions, so that records below `offset` can be deleted.
     ///
     /// # Errors
     /// See [`Store::move_log_start`].
@@ -334,7 +334,7 @@ impl ShardHost {
         }
     }
 
-    /// A batch was taken, here or by the node that leads its partition, or was not.
+    /// Handles the result of appending a batch, either locally or on the partition's leader.
     pub(crate) fn complete(
         &mut self,
         now: Mono,
@@ -367,7 +367,7 @@ impl ShardHost {
         }
     }
 
-    /// Tells who waited for batches what became of them.
+    /// Delivers the store's append results to the requests waiting for them.
     fn handle_completions(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         self.trace_progress(now);
         while let Some(Completion { ticket, result }) = self.state.store.poll_completion() {
@@ -379,7 +379,7 @@ impl ShardHost {
         }
     }
 
-    /// Carries on what the store has completed.
+    /// Processes what the store has completed: appends, fetch wakeups, reads and faults.
     pub(crate) fn handle_store(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         self.handle_completions(now, effects);
         while let Some(ticket) = self.state.store.poll_woken() {
@@ -472,7 +472,7 @@ impl Host for ShardHost {
         self.state.store.answer_held_up(now.mono);
         self.retry_former_logs(now.mono, effects);
         self.handle_store(now.mono, effects);
-        // Until nothing more goes out or comes back by itself: only an event can wake who waits then.
+        // Repeat until no more memory is borrowed or returned: after that, only an event can wake a waiting fetch.
         while self.poll_lending(effects) {
             self.handle_store(now.mono, effects);
         }
@@ -482,17 +482,17 @@ impl Host for ShardHost {
         self.poll_adjusting(effects);
         self.poll_leaving(effects);
         self.poll_lookings(effects);
-        // Before the store, so that closing the log lets its last group go in this very turn.
+        // Runs before the store, so that closing the log submits its last commit group in this same iteration.
         self.poll_life(now.mono, effects);
         resume_portions(self, now, effects);
         self.poll_cluster(now.mono, effects);
         self.poll_growth(now, effects);
         self.answer_changes_without_room(now.mono, effects);
-        // It decides on what is applied, which may have changed just now.
+        // The controller decides based on the applied metadata, which may have just changed.
         self.poll_controller(now.wall, effects);
         let before_writes = effects.len();
         self.state.store.finish_turn(now, effects);
-        // What other copies lack is read for them behind the log's own write.
+        // Reads for lagging replicas are issued after the log's own write.
         self.state.feed_copies(now.mono, effects);
         self.state.send_ahead_of(before_writes, now.mono, effects);
         self.watch_cluster(now);

@@ -1,4 +1,4 @@
-//! The quota for partitions that are created and deleted. Who owes nothing may change a topic of any size, as with Kafka.
+//! Enforces the quota on created and deleted partitions. As in Kafka, a client without quota debt may change a topic of any size.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -16,21 +16,21 @@ use super::mail::Mail;
 use super::reply::Form;
 use super::requester::Requester;
 
-/// What one request may still change, and has.
+/// Tracks the partition mutations of one request against its quota.
 #[derive(Debug)]
 pub(crate) struct Mutations {
     now: Mono,
-    /// None without a quota.
+    /// `None` if no quota applies.
     account: Option<Account>,
     owed: Duration,
     partitions: usize,
-    /// Its client understands a refusal. Others get all that they ask for, and wait afterwards.
+    /// Whether the client understands a rejection. Other clients get everything they request and are throttled afterwards.
     may_refuse: bool,
     has_refused: bool,
 }
 
 impl Mutations {
-    /// Whether the quota has room for a command, which then counts.
+    /// Returns whether the quota admits a command, and counts the command if so.
     pub(crate) fn admit(&mut self, catalog: &Catalog, command: &Command) -> bool {
         let Some(account) = self.account else { return true };
         let partitions = partitions_of(catalog, command) as usize;
@@ -45,14 +45,14 @@ impl Mutations {
 }
 
 impl ShardHost {
-    /// For the request that is being looked at.
+    /// Starts tracking the mutations of the request that is being processed.
     pub(crate) fn mutations(&mut self, now: Mono, from: &Requester, may_refuse: bool) -> Mutations {
         let account = self.account(from.connection, Key::Mutations);
         let owed = account.map_or(Duration::ZERO, |account| self.throttling.meters().owed(now, account));
         Mutations { now, account, owed, partitions: 0, may_refuse, has_refused: false }
     }
 
-    /// Asks the controller for what was admitted.
+    /// Submits the admitted commands to the controller.
     pub(crate) fn ask_for_mutations(
         &mut self,
         from: &Requester,
@@ -65,7 +65,8 @@ impl ShardHost {
         if !self.state.has_quotas() {
             return self.ask_controller(from, form, commands, effects);
         }
-        // Without commands it is answered at once, and has to know of its wait by then. With some it may be looked at again.
+        // Without commands, the response is sent immediately, so the throttle time must be set first. With commands, the request may be
+        // processed again.
         let count = |host: &mut Self| {
             let wait = host.charge(now, from.connection, Key::Mutations, partitions);
             let must_wait = if may_refuse { has_refused } else { partitions > 0 };
@@ -83,7 +84,7 @@ impl ShardHost {
     }
 }
 
-/// The partitions that come or go by a command, as far as this shard can tell.
+/// Returns the number of partitions that a command creates or deletes, as far as this shard knows.
 fn partitions_of(catalog: &Catalog, command: &Command) -> u32 {
     let known = |name| catalog.by_name(name).map(|topic| topic.partitions);
     let partitions = match command {

@@ -1,4 +1,4 @@
-//! What this shard has asked of the others, so that no queue between them ever fills.
+//! Limits this shard's outstanding requests to the other shards, so that no queue between them ever fills.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -10,41 +10,41 @@ use super::post::Post;
 use crate::data::fetch_post::FetchPost;
 use crate::metadata::post::MetadataPost;
 
-/// What is counted apart.
+/// The kinds of requests that are limited separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Asking {
-    /// To take batches: they may wait until the other shard's store has room. There is room for [`PRODUCES_MAX`].
+    /// Produce requests, which may wait for capacity in the other shard's store. Limited to [`PRODUCES_MAX`].
     Produce,
-    /// The large and the pipelined ones among those. They take [slots](bulk_slots) here too, so that they never fill that lane.
+    /// Large or pipelined produce requests. They also take [slots](bulk_slots) here, so that they never fill the produce lane.
     BulkProduce,
-    /// Anything else that is answered as soon as the log allows. There is room for [`REQUESTS_MAX`].
+    /// Any other request that completes as soon as the log allows. Limited to [`REQUESTS_MAX`].
     Request,
-    /// Over when its answer's memory has gone back. It may wait long, and goes in letters: there is always room.
+    /// A fetch, which ends when its response's memory has been returned. It may wait long and travels in envelopes, so it has no limit.
     Fetch,
 }
 
-/// How many there is room for, in the order of [`Asking`].
+/// The limit for each kind, in the order of [`Asking`].
 const OPEN_MAX: [usize; 4] = [PRODUCES_MAX, PRODUCES_MAX / 8 * 7, REQUESTS_MAX, usize::MAX];
 /// The bytes of one slot of [`Asking::BulkProduce`]: a shard forwards about 7 MiB to another one at a time.
 const SLOT_BYTES: usize = 32 << 10;
 /// A connection that has this many responses outstanding is pipelining.
 const PIPELINED_MIN: usize = 16;
 
-/// The slots of [`Asking::BulkProduce`] that a request takes which forwards `bytes` to a shard, from a connection with `outstanding`
+/// Returns the slots of [`Asking::BulkProduce`] taken by a request that forwards `bytes` to a shard, from a connection with `outstanding`
 /// responses. A small request of a connection that is not pipelining takes none.
 pub(crate) const fn bulk_slots(bytes: usize, outstanding: usize) -> usize {
     if bytes < SLOT_BYTES / 2 && outstanding < PIPELINED_MIN { 0 } else { bytes.div_ceil(SLOT_BYTES) }
 }
 
-/// The other shards of this node, and this one at its own place.
+/// The shards of this node, indexed by shard number and including this one.
 #[derive(Debug)]
 pub(crate) struct Peers {
     peers: Vec<Peer>,
-    /// The first to wait for room is looked at again, and has not asked yet.
+    /// A waiting connection was just admitted and has not sent its request yet.
     is_admitting: bool,
-    /// What is to be said about fetches.
+    /// The outbox for fetch messages.
     pub(crate) fetch_post: Post<FetchPost>,
-    /// And about metadata.
+    /// The outbox for metadata messages.
     pub(crate) metadata_post: Post<MetadataPost>,
 }
 
@@ -52,39 +52,39 @@ pub(crate) struct Peers {
 struct Peer {
     /// In the order of [`Asking`].
     lanes: [Lane; OPEN_MAX.len()],
-    /// It will ask nothing more.
+    /// The shard will send no more requests.
     drained: bool,
 }
 
-/// What is asked of a shard and counted together.
+/// The requests of one kind to one shard.
 #[derive(Debug)]
 struct Lane {
-    /// What is not over yet.
+    /// The number of outstanding requests.
     open: usize,
     open_max: usize,
-    /// Connections whose next request waits for room, in the order of their coming.
+    /// Connections whose next request waits for capacity, in order of arrival.
     stalled: VecDeque<ConnectionId>,
-    /// The same ones: each waits once, however often its next request is looked at meanwhile.
+    /// The set of `stalled` connections, so that each is queued once however often its request is retried.
     waiting: BTreeSet<ConnectionId>,
 }
 
 impl Peers {
-    /// `shards` shards, all with room.
+    /// Creates the state for `shards` shards, with no outstanding requests.
     pub(crate) fn new(shards: u16) -> Self {
         let peers = (0..shards).map(|_| Peer { lanes: OPEN_MAX.map(Lane::new), drained: false }).collect();
         Self { peers, is_admitting: false, fetch_post: Post::new(shards), metadata_post: Post::new(shards) }
     }
 
-    /// Whether `shard` can be asked once more. Not while others wait for the same room, unless it is their turn.
+    /// Whether another request can be sent to `shard`. False while others wait for the same lane, unless one of them is being admitted.
     pub(crate) fn has_room(&self, shard: ShardId, asking: Asking) -> bool {
         let lane = &self.peers[usize::from(shard.get())].lanes[asking as usize];
         (self.is_admitting || lane.stalled.is_empty()) && lane.has_room()
     }
 
-    /// It is being asked.
+    /// Records a request sent to `shard`.
     ///
     /// # Panics
-    /// When there was no room.
+    /// If the lane is full.
     pub(crate) fn handle_asked(&mut self, shard: ShardId, asking: Asking) {
         let lane = self.lane_mut(shard, asking);
         assert!(lane.has_room(), "shard {shard} is asked beyond its room");
@@ -92,22 +92,22 @@ impl Peers {
         self.is_admitting = false;
     }
 
-    /// Something asked is over.
+    /// Records that a request to `shard` has completed.
     pub(crate) fn handle_over(&mut self, shard: ShardId, asking: Asking) {
         self.lane_mut(shard, asking).open -= 1;
     }
 
-    /// A request to `shard` takes slots of [`Asking::BulkProduce`]. It may take more than are left.
+    /// Takes slots of [`Asking::BulkProduce`] for a request to `shard`. It may take more than are left.
     pub(crate) fn take_bulk_slots(&mut self, shard: ShardId, slots: usize) {
         self.lane_mut(shard, Asking::BulkProduce).open += slots;
     }
 
-    /// A request that took these slots is answered.
+    /// Releases the slots of a completed request.
     pub(crate) fn release_bulk_slots(&mut self, shard: ShardId, slots: usize) {
         self.lane_mut(shard, Asking::BulkProduce).open -= slots;
     }
 
-    /// `connection` waits for room; [`admit`](Self::admit) tells when there is some.
+    /// Queues `connection` for capacity; [`admit`](Self::admit) returns it when there is some.
     pub(crate) fn stall(&mut self, shard: ShardId, asking: Asking, connection: ConnectionId) {
         let lane = self.lane_mut(shard, asking);
         if lane.waiting.insert(connection) {
@@ -115,8 +115,8 @@ impl Peers {
         }
     }
 
-    /// The next connection that waited and has room now. What it has sent is to be looked at before this is called again:
-    /// nobody else is admitted meanwhile.
+    /// Returns the next waiting connection that has capacity now. Process its requests before calling this again; no other connection is
+    /// admitted in between.
     pub(crate) fn admit(&mut self) -> Option<ConnectionId> {
         let lanes = self.peers.iter_mut().flat_map(|peer| &mut peer.lanes);
         let admitted = lanes.filter(|lane| lane.has_room()).find_map(Lane::take_stalled);
@@ -124,18 +124,18 @@ impl Peers {
         admitted
     }
 
-    /// Whether nothing is asked of any, and nothing is left to be said about fetches.
+    /// Whether no requests are outstanding and no fetch messages remain to be sent.
     pub(crate) fn is_idle(&self) -> bool {
         let mut lanes = self.peers.iter().flat_map(|peer| &peer.lanes);
         lanes.all(|lane| lane.open == 0) && self.fetch_post.is_empty()
     }
 
-    /// A shard will ask nothing more.
+    /// Records that a shard will send no more requests.
     pub(crate) fn handle_drained(&mut self, shard: ShardId) {
         self.peers[usize::from(shard.get())].drained = true;
     }
 
-    /// Whether no other shard will ask anything more.
+    /// Whether all other shards have stopped sending requests.
     pub(crate) fn are_drained(&self, this: ShardId) -> bool {
         let mut others = self.peers.iter().enumerate().filter(|(place, _)| *place != usize::from(this.get()));
         others.all(|(_, peer)| peer.drained)
@@ -155,7 +155,7 @@ impl Lane {
         self.open < self.open_max
     }
 
-    /// The first connection that waits. It waits no longer.
+    /// Removes and returns the first waiting connection.
     fn take_stalled(&mut self) -> Option<ConnectionId> {
         let first = self.stalled.pop_front()?;
         self.waiting.remove(&first);

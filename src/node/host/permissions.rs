@@ -1,4 +1,4 @@
-//! What the clients of a shard may do. Every protocol asks here before anybody else hears of a request.
+//! Authorizes the requests of a shard's clients. Every protocol checks here before it passes a request on.
 
 pub(crate) mod internal_topics;
 
@@ -17,7 +17,7 @@ use super::audit::Refused;
 use super::requester::Requester;
 use crate::host::components::{AccessControl, Clients};
 
-/// What decides, as it is now.
+/// Makes authorization decisions from the current ACLs and settings.
 #[derive(Clone, Copy)]
 pub(crate) struct Judge<'a> {
     catalog: &'a Catalog,
@@ -30,42 +30,42 @@ impl<'a> Judge<'a> {
         Self { catalog, demand, force: Force::of(demand, catalog.permissions().trial()) }
     }
 
-    /// Whether nobody can say who he is.
+    /// Whether authentication is off.
     pub(crate) fn is_without_logins(self) -> bool {
         self.demand == Demand::Off
     }
 
-    /// Whether nobody is asked for permission.
+    /// Whether authorization is off.
     pub(crate) fn is_open(self) -> bool {
         self.force == Force::Open
     }
 
-    /// Whether permissions refuse anything.
+    /// Whether ACLs are enforced.
     pub(crate) fn is_strict(self) -> bool {
         self.force == Force::Enforced
     }
 
-    /// Whether permissions allow something, whatever they do on this node: for who has another way to be permitted the same.
+    /// Whether the ACLs allow an operation, even if they are only on trial. For callers that have an alternative ACL to check.
     pub(crate) fn allows(self, from: &Requester, operation: Operation, resource: Resource<'_>) -> bool {
         self.is_open() || self.decide(from, operation, resource).0
     }
 
-    /// Whether somebody is to be told of something. What is left out of a list is no refusal.
+    /// Whether a resource is visible to the client. Omitting it from a list does not count as a denial.
     pub(crate) fn shows(self, from: &Requester, resource: Resource<'_>) -> bool {
         self.grants(from, Operation::Describe, resource)
     }
 
-    /// Whether somebody may do something, without a word about it.
+    /// Whether the client may perform an operation. Does not log a denial.
     pub(crate) fn grants(self, from: &Requester, operation: Operation, resource: Resource<'_>) -> bool {
         !self.is_strict() || self.allows(from, operation, resource)
     }
 
-    /// The same for somebody who is not connected here.
+    /// Whether a caller that is not connected to this shard may perform an operation. Does not log a denial.
     pub(crate) fn grants_to(self, caller: Caller<'_>, operation: Operation, resource: Resource<'_>) -> bool {
         !self.is_strict() || self.decide_on(caller, operation, resource).0
     }
 
-    /// What is known of topics, users and permissions.
+    /// Returns the catalog of topics, users and ACLs.
     pub(crate) fn catalog(self) -> &'a Catalog {
         self.catalog
     }
@@ -103,7 +103,8 @@ impl<'a> Judge<'a> {
     }
 }
 
-/// Whether the node does that by itself: it looks at everything for its metrics, and keeps which requests over HTTP it has carried out.
+/// Whether the node performs this operation on its own behalf: it reads everything for its metrics, and records which HTTP requests it has
+/// executed.
 fn is_for_node(operation: Operation, resource: Resource<'_>) -> bool {
     matches!(operation, Operation::Describe | Operation::Read | Operation::IdempotentWrite)
         || resource == Resource::topic(KEYS_TOPIC)
@@ -114,12 +115,12 @@ fn caller(from: &Requester) -> Caller<'_> {
 }
 
 impl ShardHost {
-    /// Who decides.
+    /// Returns the authorizer.
     pub(crate) fn judge(&self) -> Judge<'_> {
         Judge::new(&self.state.catalog, self.access.login_desk.logins.demand)
     }
 
-    /// Whether a client may do something. `api` is what it has asked with, for the log.
+    /// Whether a client may perform an operation. `api` names the request in the audit log.
     pub(crate) fn permits(
         &self,
         from: &Requester,
@@ -142,7 +143,7 @@ impl ShardHost {
             )
     }
 
-    /// Whether there may be something of a kind that a client may do that with.
+    /// Whether a client may perform an operation on at least one resource of a kind.
     pub(crate) fn permits_anywhere(
         &self,
         from: &Requester,
@@ -165,7 +166,7 @@ impl ShardHost {
             || self.permits(from, api, Operation::Create, Resource::topic(name))
     }
 
-    /// Whether a client may produce each record once.
+    /// Whether a client may use an idempotent producer.
     pub(crate) fn permits_producer(&self, from: &Requester, api: &dyn Display) -> bool {
         self.judge().allows(from, Operation::IdempotentWrite, Resource::CLUSTER)
             || self.permits_anywhere(from, api, Operation::Write, Kind::Topic)
@@ -173,7 +174,7 @@ impl ShardHost {
 }
 
 impl AccessControl {
-    /// Writes a refusal down; whether that is all that becomes of it.
+    /// Records a denial in the audit log. Returns whether the request proceeds anyway, as in trial mode.
     fn is_only_told(
         &self,
         judge: Judge<'_>,
@@ -195,13 +196,13 @@ impl AccessControl {
 }
 
 impl Clients {
-    /// Who is at the other end of a connection, to tell what may be shown to him of an answer.
+    /// Returns the client of a connection, for deciding what a response may show to it.
     pub(crate) fn requester(&self, connection: ConnectionId) -> Option<&Requester> {
         self.connections.get(&connection).map(super::connection::Connection::client)
     }
 }
 
-/// What a client is told that may not do something.
+/// Returns the error message for a client that is not authorized.
 pub(crate) fn words(from: &Requester, operation: Operation, resource: Resource<'_>) -> String {
     let wish = Wish::new(from.user.as_deref(), operation, resource);
     match wish.command() {

@@ -1,6 +1,6 @@
-//! What a connection is good for by now.
+//! The phases of a client connection.
 
-/// How far a connection has come.
+/// The phase of a connection, which determines the requests that it accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
     /// Waits for hello, and accepts nothing else.
@@ -9,6 +9,6 @@ pub enum Phase {
     LoggingIn,
     /// Serves requests.
     Serving,
-    /// Sends what is due, reads nothing more, then closes.
+    /// Sends the pending responses, reads nothing more, then closes.
     Closing,
 }

@@ -1,68 +1,68 @@
-//! Letters between shards: all that one has to say to another in a turn goes in one message, and while many are on their way the
-//! rest waits for the next. So nothing that is said so has to wait for room, however many clients there are, and no queue fills up.
+//! Batches cross-shard messages into envelopes. All messages for one shard from one iteration travel together, and while too many envelopes
+//! are in flight, new messages wait for the next one. Senders therefore never block, however many clients there are, and no queue fills up.
 
 use ringmain_wire::ids::ShardId;
 
-/// Letters of one kind that may be on their way from one shard to another.
+/// Maximum number of envelopes of one kind in flight from one shard to another.
 pub(crate) const LETTERS_MAX: usize = 32;
-/// That so many were taken is told even where there is nothing else to say.
+/// After this many received envelopes, an acknowledgement is sent even if there are no messages to send.
 const TAKEN_MAX: usize = LETTERS_MAX / 2;
 
-/// What one shard says to another at a time.
+/// An envelope: a batch of messages from one shard to another.
 #[derive(Debug)]
 pub struct Letter<Line> {
-    /// So many of the receiver's were taken since the last.
+    /// The number of the receiver's envelopes that this one acknowledges.
     taken: usize,
     lines: Vec<Line>,
 }
 
-/// Letters of one kind, to and from the other shards.
+/// The outbox and flow control for envelopes of one kind, to and from the other shards.
 #[derive(Debug)]
 pub(crate) struct Post<Line> {
     others: Vec<Other<Line>>,
-    /// Something is to be said, or a letter has come, since it was asked for letters.
+    /// A message was queued or an envelope received since the last poll.
     has_news: bool,
 }
 
 #[derive(Debug)]
 struct Other<Line> {
-    /// For the next letter, in their order.
+    /// The messages for the next envelope, in order.
     lines: Vec<Line>,
-    /// Letters that it has not said to have taken.
+    /// Envelopes sent to this shard that it has not acknowledged.
     under_way: usize,
-    /// Letters of its own that it has not been told were taken.
+    /// Envelopes received from this shard that have not been acknowledged.
     taken: usize,
 }
 
 impl<Line> Post<Line> {
-    /// Between `shards` shards.
+    /// Creates an outbox for `shards` shards.
     pub(crate) fn new(shards: u16) -> Self {
         let others = (0..shards).map(|_| Other { lines: Vec::new(), under_way: 0, taken: 0 });
         Self { others: others.collect(), has_news: false }
     }
 
-    /// Whether all that was to be said has been sent.
+    /// Whether all queued messages have been sent.
     pub(crate) fn is_empty(&self) -> bool {
         self.others.iter().all(|other| other.lines.is_empty())
     }
 
-    /// This is to be said.
+    /// Queues a message.
     pub(crate) fn push(&mut self, to: ShardId, line: Line) {
         self.has_news = true;
         self.others[usize::from(to.get())].lines.push(line);
     }
 
-    /// A letter has come. Gives what it says.
+    /// Handles a received envelope and returns its messages.
     pub(crate) fn open(&mut self, from: ShardId, letter: Letter<Line>) -> Vec<Line> {
         self.has_news = true;
         let other = &mut self.others[usize::from(from.get())];
         other.under_way -= letter.taken;
-        // One that says nothing more wants no answer.
+        // A pure acknowledgement is not itself acknowledged.
         other.taken += usize::from(!letter.lines.is_empty());
         letter.lines
     }
 
-    /// The letters that are to be sent now.
+    /// Returns the envelopes to send now.
     pub(crate) fn poll_letters(&mut self) -> impl Iterator<Item = (ShardId, Letter<Line>)> {
         let others = if core::mem::take(&mut self.has_news) { self.others.len() } else { 0 };
         (0..).zip(&mut self.others[..others]).filter_map(|(to, other)| {

@@ -1,21 +1,21 @@
-//! What a client speaks, and how long the frames are that it may send.
+//! The client protocols and their frame size limits.
 
 use ringmain_wire::kafka;
 use ringmain_wire::native::frame::FrameHeader;
 
 use crate::kafka::REQUEST_BYTES_MAX;
 
-/// What a client speaks.
+/// The protocol that a client uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
     /// The native protocol, which begins with hello.
     Native,
-    /// Kafka's.
+    /// The Kafka protocol.
     Kafka,
 }
 
 impl Protocol {
-    /// Largest frame that its clients may send, in bytes; native ones may send `native_bytes_max`.
+    /// Returns the largest frame that clients may send, in bytes; for native clients that is `native_bytes_max`.
     pub(super) fn frame_bytes_max(self, native_bytes_max: u32) -> u32 {
         match self {
             Self::Native => native_bytes_max,
@@ -23,12 +23,12 @@ impl Protocol {
         }
     }
 
-    /// Bytes of the frame that begins with `received`, as far as that can be told and is allowed.
+    /// Returns the size of the frame that begins with `received`, if it is known yet and within the limit.
     pub(super) fn frame_bytes(self, received: &[u8], frame_bytes_max: u32) -> Option<usize> {
         match self {
             Self::Native => {
                 let header = FrameHeader::parse(received).ok()??;
-                // What is too large is refused when it is looked at; no room is made for it.
+                // An oversized frame is rejected when it is processed; no buffer is allocated for it.
                 header.check_size(frame_bytes_max).ok()?;
                 usize::try_from(header.frame_bytes()).ok()
             }

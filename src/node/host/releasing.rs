@@ -1,4 +1,4 @@
-//! What is given back when answers are out, or their connection is gone.
+//! Releases resources when responses have been sent or their connection has closed.
 
 use std::collections::BTreeMap;
 
@@ -47,7 +47,7 @@ impl ShardHost {
         }
     }
 
-    /// Gives memory back to the shards that own it. What was made for an answer is simply dropped.
+    /// Returns borrowed memory to the shards that own it. Bytes encoded for a response are simply dropped.
     pub(crate) fn release(&mut self, segments: impl Iterator<Item = (Option<ShardId>, Bytes)>) {
         let mut foreign: BTreeMap<ShardId, Vec<Bytes>> = BTreeMap::new();
         for (owner, bytes) in segments {
@@ -59,7 +59,7 @@ impl ShardHost {
         }
         for (to, segments) in foreign {
             self.peers.fetch_post.push(to, FetchPost::Release { segments });
-            // One fetch a shard is in one answer at most, so this ends exactly one.
+            // A response contains at most one sub-fetch per shard, so this completes exactly one.
             self.peers.handle_over(to, Asking::Fetch);
         }
     }

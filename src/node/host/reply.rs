@@ -1,4 +1,4 @@
-//! Where answers go, and in which form: handlers give results, which are encoded once, here.
+//! Encodes the results of request handlers in the client's protocol and delivers them as responses.
 
 use bytes::Bytes;
 use ringmain_access::permissions::Resource;
@@ -26,26 +26,26 @@ use crate::native::stats::native_reports;
 use crate::native::topics::native_decision;
 use crate::{kafka, native};
 
-/// The answer that a request waits for.
+/// The destination and context of a pending response.
 #[derive(Debug)]
 pub(crate) struct Reply {
-    /// Its place.
+    /// The response slot.
     pub(crate) key: AnswerKey,
-    /// What its client expects there.
+    /// The context needed to encode the response.
     pub(crate) form: Form,
 }
 
-/// How a client has asked, as far as its answer depends on that.
+/// The response context: the parts of a request that determine how its response is encoded.
 #[derive(Debug)]
 pub(crate) enum Form {
-    /// In the native protocol.
+    /// For the native protocol.
     Native(native::Form),
-    /// In Kafka's.
+    /// For the Kafka protocol.
     Kafka(kafka::Form),
 }
 
 impl Form {
-    /// The next question of a request about several groups.
+    /// Returns the next per-group request of a request that covers several groups.
     pub(crate) fn next_group_question(&mut self) -> Option<groups::Request> {
         match self {
             Self::Native(form) => unreachable!("{form:?} asks one question"),
@@ -53,7 +53,7 @@ impl Form {
         }
     }
 
-    /// Why the client may not ask it.
+    /// Returns the error if the client may not make this per-group request.
     pub(crate) fn refuse_group_question(
         &self,
         host: &ShardHost,
@@ -65,7 +65,7 @@ impl Form {
         }
     }
 
-    /// The next of them is answered.
+    /// Records the response to the next per-group request.
     pub(crate) fn tell_of_group(&mut self, answer: &groups::Answer, judge: Judge<'_>) {
         match self {
             Self::Native(form) => unreachable!("{form:?} asks one question"),
@@ -73,7 +73,7 @@ impl Form {
         }
     }
 
-    /// All of them are.
+    /// Returns the full response once all per-group requests have completed.
     pub(crate) fn told_of_groups(self) -> Vec<Segment> {
         match self {
             Self::Native(form) => unreachable!("{form:?} asks one question"),
@@ -81,7 +81,7 @@ impl Form {
         }
     }
 
-    /// Groups were listed: here those that are not written yet.
+    /// Finishes the response to a group listing; `groups` are those not yet encoded.
     pub(crate) fn listing(self, groups: Result<Vec<GroupListing>, groups::GroupError>) -> Vec<Segment> {
         match self {
             Self::Native(form) => vec![Segment::made(form.listing(groups))],
@@ -89,7 +89,7 @@ impl Form {
         }
     }
 
-    /// With what a native client has asked, which names topics by their ids.
+    /// Returns the API of a native request; those name topics by ID.
     pub(crate) fn native_api(&self) -> Option<Api> {
         match self {
             Self::Native(form) => Api::from_number(form.api()),
@@ -97,14 +97,14 @@ impl Form {
         }
     }
 
-    /// Whether the client has asked the leader itself, and nobody is to be asked for it.
+    /// Whether the client addressed the leader directly, so that the request must not be forwarded.
     pub(crate) fn is_for_leader(&self) -> bool {
         matches!(self, Self::Native(form) if form.api() == Api::ProduceToLeader.number())
     }
 }
 
 impl ShardHost {
-    /// Batches are settled.
+    /// Responds to a produce request whose batches have completed.
     pub(crate) fn answer_produced(&mut self, reply: Reply, parts: Vec<ProducedPart>, times: ProduceTimes) {
         let bytes = match reply.form {
             Form::Native(form) => form.produced(parts),
@@ -113,7 +113,7 @@ impl ShardHost {
         self.clients.answer_timed(reply.key, bytes, Some(times));
     }
 
-    /// Partitions were read.
+    /// Responds to a fetch with the records that were read.
     pub(crate) fn answer_fetched(&mut self, reply: Reply, mut parts: Vec<(FetchedPart, Vec<Segment>)>) {
         let connection = self.clients.connections.get_mut(&reply.key.connection);
         if connection.is_some_and(|connection| core::mem::take(&mut connection.admission.is_fetch_void)) {
@@ -134,11 +134,11 @@ impl ShardHost {
         self.answer(reply.key, segments);
     }
 
-    /// The controller has decided on all that a request asked for, and every shard knows.
+    /// Responds once the controller has decided on all of a request's commands and every shard has applied them.
     pub(crate) fn answer_decisions(&mut self, reply: Reply, decisions: Vec<Decision>) {
         match reply.form {
             Form::Native(form) => {
-                // Its client may have gone.
+                // The client may have disconnected.
                 let Some(from) = self.clients.requester(reply.key.connection) else { return };
                 let bytes = native_decision(self, from, form, decisions);
                 self.clients.answer_own(reply.key, bytes);
@@ -147,9 +147,9 @@ impl ShardHost {
         }
     }
 
-    /// All that a request asks about transactions is answered.
+    /// Responds to a transaction request once all its parts have results.
     pub(crate) fn answer_transactions(&mut self, reply: Reply, mut answers: Vec<TransactionAnswer>) {
-        // Its client may have gone.
+        // The client may have disconnected.
         let Some(from) = self.clients.requester(reply.key.connection) else { return };
         let judge = self.judge();
         for answer in &mut answers {
@@ -165,7 +165,7 @@ impl ShardHost {
         self.clients.answer_own(reply.key, bytes);
     }
 
-    /// A coordinator has answered the one question that a request asks.
+    /// Responds to a single-group request with the coordinator's response.
     pub(crate) fn answer_group(&mut self, reply: Reply, answer: groups::Answer) {
         let bytes = match reply.form {
             Form::Native(form) => {
@@ -173,7 +173,7 @@ impl ShardHost {
                 return self.answer_group_frame(reply.key, bytes);
             }
             Form::Kafka(form) => {
-                // Its client may have gone.
+                // The client may have disconnected.
                 let Some(from) = self.clients.requester(reply.key.connection) else { return };
                 form.group_answer(answer, kafka::Sight::new(self.judge(), from))
             }
@@ -181,7 +181,7 @@ impl ShardHost {
         self.clients.answer_own(reply.key, bytes);
     }
 
-    /// The same with a frame for a native client, which another node may have made.
+    /// Responds to a native client's group request with an encoded frame, which may come from another node.
     pub(crate) fn answer_group_frame(&mut self, key: AnswerKey, frame: Bytes) {
         let frame = match self.clients.requester(key.connection) {
             Some(from) => without_hidden_offsets(self, from, frame),
@@ -190,11 +190,11 @@ impl ShardHost {
         self.clients.answer_own(key, frame);
     }
 
-    /// Shards have told of themselves.
+    /// Responds with the reports gathered from the shards.
     pub(crate) fn answer_reports(&mut self, reply: Reply, question: Question, reports: ShardReports) {
         match reply.form {
             Form::Native(form) => {
-                // Nobody is left whom it could be told.
+                // The client has disconnected.
                 let Some(from) = self.clients.requester(reply.key.connection) else { return };
                 let bytes = native_reports(self, from, form, question, reports);
                 self.clients.answer_own(reply.key, bytes);
@@ -205,7 +205,7 @@ impl ShardHost {
 }
 
 impl Clients {
-    /// Offsets were looked for.
+    /// Responds to an offset lookup.
     pub(crate) fn answer_offsets(&mut self, reply: Reply, parts: Vec<Listed>) {
         let bytes = match reply.form {
             Form::Native(form) => form.offsets(parts),
@@ -214,7 +214,7 @@ impl Clients {
         self.answer_own(reply.key, bytes);
     }
 
-    /// Tasks of partitions are done.
+    /// Responds with the results of partition tasks.
     pub(crate) fn answer_tasks(&mut self, reply: Reply, results: Vec<TaskResult>) {
         let bytes = match reply.form {
             Form::Native(form) => unreachable!("partitions have nothing to do for {form:?}"),
@@ -223,7 +223,7 @@ impl Clients {
         self.answer_own(reply.key, bytes);
     }
 
-    /// A producer id was set aside, or none can be had.
+    /// Responds with a newly allocated producer ID, or with the reason why none is available.
     pub(crate) fn answer_producer(&mut self, reply: Reply, producer: Result<ProducerId, &Refusal>) {
         let bytes = match reply.form {
             Form::Native(form) => form.producer(producer),

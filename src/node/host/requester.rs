@@ -1,56 +1,56 @@
-//! Who sent a request.
+//! Identifies the client that sent a request.
 
 use core::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use ringmain_shard::event::{ConnectionId, Encryption, Ends, Listener};
 
-/// A client, as those know it who deal with its requests: made where its connection is, and handed on to all that acts for it.
+/// A client as request handlers see it. Created on the shard that owns its connection and passed to everything that acts on its behalf.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Requester {
-    /// Where its answers go.
+    /// The connection that receives the responses.
     pub(crate) connection: ConnectionId,
-    /// Where that has come in.
+    /// The listener that accepted the connection.
     pub(crate) listener: Listener,
-    /// Its addresses, where they are known.
+    /// The connection's addresses, if known.
     pub(crate) ends: Option<Ends>,
-    /// How it is encrypted; none if it is plain.
+    /// The connection's encryption; `None` for plaintext.
     pub(crate) encryption: Option<Arc<Encryption>>,
-    /// The user that it has proved to be, by a password or its certificate.
+    /// The user, authenticated by password or certificate.
     pub(crate) user: Option<Arc<str>>,
-    /// The gateway of this node asks, and for nobody else than the node itself.
+    /// The request comes from this node's gateway on behalf of the node itself.
     pub(crate) is_node_itself: bool,
 }
 
 impl Requester {
-    /// The client's address. One that has come over IPv4 has that one, whatever the socket is.
+    /// Returns the client's address. An IPv4 client gets its IPv4 address, whatever the socket type.
     pub(crate) fn address(&self) -> Option<IpAddr> {
         self.ends.map(|ends| ends.remote.ip().to_canonical())
     }
 
-    /// Whether it runs on the host of this broker, as the gateway does.
+    /// Whether the client runs on this broker's host, as the gateway does.
     pub(crate) fn is_of_this_host(&self) -> bool {
         self.address().is_some_and(|address| address.is_loopback() || self.dialled() == Some(address))
     }
 
-    /// The certificate that it has shown, in DER.
+    /// Returns the client's certificate, in DER.
     pub(crate) fn certificate(&self) -> Option<&[u8]> {
         self.encryption.as_ref()?.certificates.first().map(AsRef::as_ref)
     }
 
-    /// The same where the gateway of this node asks for somebody at that address.
+    /// Returns this requester as the gateway acting on behalf of a client at `address`.
     pub(crate) fn asking_for(self, address: IpAddr) -> Self {
         let remote = SocketAddr::new(address, 0);
         let local = self.ends.map_or(remote, |ends| ends.local);
         Self { ends: Some(Ends { local, remote }), is_node_itself: false, ..self }
     }
 
-    /// Whether nobody else can read what it sends.
+    /// Whether the connection is encrypted.
     pub(crate) fn is_encrypted(&self) -> bool {
         self.encryption.is_some()
     }
 
-    /// The address of this broker that the client has dialled.
+    /// Returns the address of this broker that the client connected to.
     pub(crate) fn dialled(&self) -> Option<IpAddr> {
         self.ends.map(|ends| ends.local.ip().to_canonical())
     }

@@ -1,4 +1,4 @@
-//! Requests that wait: for the log, for other shards, for time.
+//! Tracks pending requests: those waiting for the log, for other shards or for a deadline.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,86 +25,86 @@ use crate::metadata::topics::Deciding;
 use crate::peer::Peer;
 use crate::transactions::{Asking, InStore};
 
-/// Parts that one request may have: any that a Kafka client gets into one, each of which is an element of it.
+/// Maximum number of parts per request. Enough for any Kafka request, in which each part is an element.
 pub(crate) const PARTS_MAX: usize = 1 << PART_BITS;
 const PART_BITS: u32 = 17;
 
 const _: () = assert!(ELEMENTS_MAX as usize <= PARTS_MAX);
 
-/// What a request waits for, and what it has so far.
+/// What a pending request waits for, and its results so far.
 #[derive(Debug)]
 pub(crate) enum Waiting {
-    /// A produce of a client of this shard.
+    /// A produce request from a client of this shard.
     Produce(Producing),
-    /// Batches that another shard sent here.
+    /// Batches forwarded by another shard.
     RemoteProduce(RemoteProduce),
-    /// A batch that another node sent on.
+    /// A batch forwarded by another node.
     PeerProduce {
-        /// The node's shard,
+        /// The forwarding shard of that node.
         peer: Peer,
-        /// and its request.
+        /// The request's number on that shard.
         request: u64,
-        /// The time that its records were given.
+        /// The timestamp assigned to its records.
         append_time: Option<TimestampMs>,
     },
-    /// The log entry of a change of metadata.
+    /// The log entry of a metadata change.
     Change,
-    /// A fetch of a client of this shard.
+    /// A fetch from a client of this shard.
     Fetch(FetchGather),
-    /// Partitions of this shard that a fetch waits on.
+    /// A sub-fetch waiting on partitions of this shard.
     LocalFetch(LocalFetch),
-    /// A share of a fetch whose records are being read out of segments.
+    /// A sub-fetch whose records are being read from segments.
     FetchReading(FetchReading),
-    /// A search for the first record of a time in a segment.
+    /// A search by timestamp in a segment.
     TimeSearch(TimeSearch),
-    /// A search for the batch at which a partition is to be cut.
+    /// A search for the batch at which a partition is to be truncated.
     Truncation {
         /// The partition.
         partition: PartitionId,
     },
-    /// A search for offsets by a client of this shard.
+    /// An offset lookup for a client of this shard.
     ListOffsets(ListingOffsets),
-    /// The share of such a search that lies in partitions of this shard.
+    /// The part of an offset lookup that concerns partitions of this shard.
     LocalListOffsets(LocalListOffsets),
-    /// What partitions have to do for a client of this shard.
+    /// Partition tasks for a client of this shard.
     Tasks(TaskGather),
-    /// The share of that which is done by partitions of this shard.
+    /// The part of a request's tasks that runs on partitions of this shard.
     LocalTasks(LocalTasks),
-    /// Decisions of the controller for a client of this shard.
+    /// Controller decisions for a client of this shard.
     Decisions(Deciding),
-    /// The same for another node.
+    /// A controller decision for another node.
     PeerDecision {
-        /// Its first shard,
+        /// That node's first shard.
         peer: Peer,
-        /// and that one's request.
+        /// The request's number on that shard.
         request: u64,
     },
-    /// The same for a node that wants to join.
+    /// A controller decision for a node that wants to join.
     Admission(Admitting),
-    /// The same for what the cluster does by itself.
+    /// A controller decision for an automatic action of the cluster.
     Steward,
-    /// What other shards hold and have done.
+    /// Reports from other shards.
     Stats(StatsGather),
     /// A block of producer ids.
     ProducerIds,
-    /// Coordinators of groups, for a client of this shard.
+    /// Responses from group coordinators, for a client of this shard.
     Groups(GroupGather),
-    /// What a coordinator has appended to its partition.
+    /// An append by a coordinator to its partition.
     GroupsAppend(SeatId, AppendNumber),
-    /// A segment of that partition, to be read when it is opened.
+    /// A segment read for loading a coordinator's partition.
     GroupsRead(SeatId),
-    /// The topic that groups are kept in.
+    /// The creation of the topic that stores groups.
     OffsetsTopic,
-    /// Answers about transactions, for a client of this shard.
+    /// Transaction responses, for a client of this shard.
     Transactions(Asking),
-    /// The store, for something of a transaction.
+    /// A store operation for a transaction.
     ForTransaction(InStore),
-    /// The topic that transactional ids are kept in.
+    /// The creation of the topic that stores transactional IDs.
     TransactionsTopic,
 }
 
 impl Waiting {
-    /// Of a share of a fetch that a shard of this node gathers: that shard, and its request.
+    /// For a sub-fetch gathered by a shard of this node, returns that shard and its request.
     fn share(&self) -> Option<(ShardId, RequestNumber)> {
         let (Self::LocalFetch(here) | Self::FetchReading(FetchReading { here, .. })) = self else {
             return None;
@@ -116,95 +116,95 @@ impl Waiting {
 /// A fetch, gathered from the shards that own its partitions.
 #[derive(Debug)]
 pub(crate) struct FetchGather {
-    /// Where its answer goes.
+    /// The destination of the response.
     pub(crate) reply: Reply,
     /// Results so far, with their batches.
     pub(crate) parts: Vec<(FetchedPart, Vec<Segment>)>,
     /// Shards whose results are missing.
     pub(crate) shards: BTreeSet<ShardId>,
-    /// The missing ones were asked to answer at once.
+    /// The missing shards were asked to respond immediately.
     pub(crate) cancelled: bool,
-    /// What the shares have meanwhile, where one alone may have too little.
+    /// The bytes available to the sub-fetches so far, if one alone may not reach the minimum.
     pub(crate) tally: Option<Tally>,
-    /// Shards that had records.
+    /// The number of shards that returned records.
     pub(crate) giving: usize,
-    /// The answer has no more than that, but one batch if there is one.
+    /// The response's size limit, though it contains at least one batch if there is one.
     pub(crate) bytes_max: usize,
 }
 
-/// Who gathers what a shard gives its share of.
+/// The shard that gathers the results of a sub-request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Asker {
-    /// A shard of this node, for that request of its own.
+    /// A shard of this node, and its request number.
     Shard(ShardId, RequestNumber),
-    /// One of another node, for that request of its own.
+    /// A shard of another node, and its request number.
     Peer(Peer, u64),
 }
 
-/// The share of a fetch that one shard serves.
+/// A sub-fetch: the part of a fetch that one shard serves.
 #[derive(Debug)]
 pub(crate) struct LocalFetch {
-    /// Who gathers it.
+    /// The shard that gathers the results.
     pub(crate) asker: Asker,
-    /// What to read, with its place in the request.
+    /// The partitions to read, each with its index in the request.
     pub(crate) parts: Vec<(u32, FetchPart)>,
-    /// Wait for that many bytes.
+    /// The number of bytes to wait for.
     pub(crate) bytes_min: usize,
-    /// Give no more than that, but one batch if there is one.
+    /// The size limit, though at least one batch is returned if there is one.
     pub(crate) bytes_max: usize,
-    /// Whoever gathers it wants to know how much there is meanwhile.
+    /// Set if the gathering shard wants progress reports on the bytes available.
     pub(crate) telling: Option<Telling>,
-    /// Answer at this time at the latest, unless records that are there have to wait for memory.
+    /// When to respond at the latest, unless available records have to wait for memory.
     pub(crate) deadline: Mono,
 }
 
 impl LocalFetch {
-    /// Whoever gathers it has enough: from now on it waits for nothing, neither records nor memory.
+    /// Cancels the wait for both records and memory, because the gathering shard has enough.
     pub(crate) fn call_off(&mut self) {
         self.deadline = Mono::default();
     }
 
-    /// Whether that has happened.
+    /// Whether the wait was cancelled.
     pub(crate) fn is_called_off(&self) -> bool {
         self.deadline == Mono::default()
     }
 
-    /// The partitions it reads, and from where on.
+    /// Returns the partitions to read, with their fetch offsets.
     pub(crate) fn places(&self) -> impl Iterator<Item = (PartitionId, Offset)> {
         self.parts.iter().map(|(_, part)| (part.partition, part.offset))
     }
 }
 
-/// A share of a fetch that waits for segments to be read.
+/// A sub-fetch that waits for segments to be read.
 #[derive(Debug)]
 pub(crate) struct FetchReading {
-    /// The share.
+    /// The sub-fetch.
     pub(crate) here: LocalFetch,
-    /// What was read, by place in the share.
+    /// The read results, by index in the sub-fetch.
     pub(crate) found: BTreeMap<usize, Result<Bytes, Reason>>,
-    /// The aborted transaction that each of these partitions had forgotten last when reading began.
+    /// For each of these partitions, the last aborted transaction that it had discarded when reading began.
     pub(crate) forgotten: Vec<(usize, Option<Offset>)>,
-    /// Reads that have not ended.
+    /// The number of reads in flight.
     pub(crate) missing: usize,
-    /// Bytes wanted of each.
+    /// The bytes requested by each read.
     pub(crate) room: usize,
 }
 
 /// What one shard read for a fetch.
 pub(crate) type FetchedParts = Vec<(u32, FetchedPart, Vec<Bytes>)>;
 
-/// All requests of a shard that wait, and when those give up that do not wait for ever.
+/// The pending requests of a shard, and the deadlines of those that have one.
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
     waiting: BTreeMap<RequestNumber, Waiting>,
-    /// The shares of fetches among them, by the shard that gathers and its request.
+    /// The sub-fetches among them, by gathering shard and its request.
     shares: BTreeMap<(ShardId, RequestNumber), RequestNumber>,
     next: RequestNumber,
     deadlines: BTreeSet<(Mono, RequestNumber)>,
 }
 
 impl Requests {
-    /// Whether those that wait do so for other nodes only, which ask again elsewhere.
+    /// Whether all pending requests are on behalf of other nodes, which will retry elsewhere.
     pub(crate) fn are_for_other_nodes(&self) -> bool {
         let is_theirs = |waiting: &Waiting| match waiting {
             Waiting::PeerProduce { .. } | Waiting::PeerDecision { .. } | Waiting::Change => true,
@@ -214,12 +214,12 @@ impl Requests {
         self.waiting.values().all(is_theirs)
     }
 
-    /// The number that the next request gets.
+    /// Returns the number that the next request gets.
     pub(crate) fn next_number(&self) -> RequestNumber {
         self.next
     }
 
-    /// A request begins to wait.
+    /// Registers a pending request and returns its number.
     pub(crate) fn insert(&mut self, waiting: Waiting) -> RequestNumber {
         let number = self.next;
         self.next += 1;
@@ -227,17 +227,17 @@ impl Requests {
         number
     }
 
-    /// What a request waits for; none when it was answered or given up.
+    /// Returns a pending request, or `None` if it has completed or was abandoned.
     pub(crate) fn get(&self, number: RequestNumber) -> Option<&Waiting> {
         self.waiting.get(&number)
     }
 
-    /// The same, to be changed.
+    /// Returns a mutable reference to a pending request.
     pub(crate) fn get_mut(&mut self, number: RequestNumber) -> Option<&mut Waiting> {
         self.waiting.get_mut(&number)
     }
 
-    /// A request waits on, under the number it had.
+    /// Reinserts a request under its previous number.
     pub(crate) fn put_back(&mut self, number: RequestNumber, waiting: Waiting) {
         if let Some(share) = waiting.share() {
             self.shares.insert(share, number);
@@ -245,7 +245,7 @@ impl Requests {
         self.waiting.insert(number, waiting);
     }
 
-    /// A request no longer waits.
+    /// Removes a pending request.
     pub(crate) fn remove(&mut self, number: RequestNumber) -> Option<Waiting> {
         let waiting = self.waiting.remove(&number)?;
         if let Some(share) = waiting.share() {
@@ -259,17 +259,17 @@ impl Requests {
         self.deadlines.insert((deadline, number));
     }
 
-    /// Takes a wake-up back.
+    /// Cancels a wakeup.
     pub(crate) fn clear_deadline(&mut self, deadline: Mono, number: RequestNumber) {
         self.deadlines.remove(&(deadline, number));
     }
 
-    /// The next wake-up.
+    /// Returns the time of the next wakeup.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         self.deadlines.first().map(|&(deadline, _)| deadline)
     }
 
-    /// A request whose time has come.
+    /// Pops a request whose deadline has passed.
     pub(crate) fn pop_due(&mut self, now: Mono) -> Option<RequestNumber> {
         let &(deadline, number) = self.deadlines.first()?;
         (deadline <= now).then(|| {
@@ -278,13 +278,13 @@ impl Requests {
         })
     }
 
-    /// Shares of fetches that wait here, by number.
+    /// Returns the numbers of the sub-fetches waiting on this shard.
     pub(crate) fn fetches_here(&self) -> Vec<RequestNumber> {
         let fetches = self.waiting.iter().filter(|(_, waiting)| matches!(waiting, Waiting::LocalFetch(_)));
         fetches.map(|(&number, _)| number).collect()
     }
 
-    /// The share that waits here of another shard's fetch.
+    /// Returns the number of the local sub-fetch that belongs to another shard's fetch.
     pub(crate) fn fetch_here_of(&self, shard: ShardId, request: RequestNumber) -> Option<RequestNumber> {
         self.shares.get(&(shard, request)).copied()
     }

@@ -1,7 +1,7 @@
-//! Holds clients to the limits of connections.
+//! Enforces the limits on client connections.
 //!
-//! A Kafka client that is one too many is closed at once: its protocol has no words for that. A native one is kept until its hello, and
-//! told. The HTTP gateway comes as a native client, and counts no more from when it has shown its secret.
+//! A Kafka connection over the limit is closed immediately, because the protocol has no error for this. A native one is kept until its
+//! hello and gets an error. The HTTP gateway connects as a native client, and stops counting once it has presented its secret.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,21 +19,21 @@ use super::mail::Mail;
 use super::requester::Requester;
 use crate::host::components::AccessControl;
 
-/// Who has no seat is kept so long to hear of it, or to prove to be the gateway.
+/// How long a connection without a permit is kept, so that it can receive the error or prove to be the gateway.
 const KEPT_FOR: Duration = Duration::from_secs(5);
-/// So many of them a shard; further ones from other hosts are closed without a word.
+/// Maximum number of such connections per shard; further ones from other hosts are closed without an error.
 const KEPT_MAX: usize = 256;
-/// Between two lines about refused connections: clients try again and again.
+/// Minimum interval between two log lines about refused connections, since clients keep retrying.
 const REPEAT_EVERY: Duration = Duration::from_secs(60);
 
-/// The connections of one shard, as the limits see them. Its seats have the view of the node.
+/// One shard's connections with respect to the limits. The permits are shared by the whole node.
 #[derive(Debug, Default)]
 pub(crate) struct Seating {
     seats: Arc<Seats>,
-    /// How many connections this shard takes whatever is set; 0 where nobody has said.
+    /// This shard's own connection limit, regardless of the settings; 0 if unknown.
     room: u64,
     seated: BTreeMap<ConnectionId, Seat>,
-    /// Those that are one too many, why, and when they end.
+    /// Connections over the limit, with the reason and the time at which they are closed.
     unseated: BTreeMap<ConnectionId, (Full, Mono)>,
     ends: BTreeSet<(Mono, ConnectionId)>,
     opened: u64,
@@ -43,11 +43,11 @@ pub(crate) struct Seating {
     untold: u64,
 }
 
-/// What becomes of a new connection.
+/// The outcome of admitting a new connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Placed {
     Seated,
-    /// It is served nothing, and ends soon unless it is the gateway's.
+    /// Over the limit: the connection is not served, and is closed soon unless it is the gateway's.
     Unseated,
     Refused,
 }
@@ -76,25 +76,25 @@ impl Seating {
         }
     }
 
-    /// Why a connection has no seat, if it has none. That is for its client, and now and then for the log.
+    /// Returns why a connection has no permit, if it has none, for the error to its client. Also logs it, rate-limited.
     pub(crate) fn turn_away(&mut self, now: Mono, from: &Requester) -> Option<Full> {
         let &(full, _) = self.unseated.get(&from.connection)?;
         self.tell(now, from, full);
         Some(full)
     }
 
-    /// Takes a connection's seat away, if it has one.
+    /// Releases a connection's permit. Returns whether it had one.
     pub(super) fn vacate(&mut self, id: ConnectionId) -> bool {
         self.seated.remove(&id).is_some()
     }
 
-    /// A connection is the gateway's, and needs no seat.
+    /// Exempts a connection from the limits because it is the gateway's.
     pub(crate) fn handle_vouched(&mut self, id: ConnectionId) {
         self.seated.remove(&id);
         self.opened += u64::from(self.forget_unseated(id));
     }
 
-    /// A connection has ended that was not refused at once.
+    /// Handles the close of a connection that was not refused immediately.
     pub(crate) fn handle_closed(&mut self, id: ConnectionId) {
         self.seated.remove(&id);
         if self.forget_unseated(id) {
@@ -104,7 +104,7 @@ impl Seating {
         }
     }
 
-    /// When somebody without a seat has been kept long enough.
+    /// Returns when the next connection without a permit is to be closed.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         self.ends.first().map(|&(end, _)| end)
     }
@@ -128,13 +128,14 @@ impl Seating {
 }
 
 impl ShardHost {
-    /// Its connections count among these, as those of the other shards do. It has `room` for so many itself.
+    /// Sets the permits shared by all shards, and this shard's own limit of `room` connections.
     pub fn set_seats(&mut self, seats: Arc<Seats>, room: usize) {
         self.access.login_desk.seating.seats = seats;
         self.access.login_desk.seating.room = room as u64;
     }
 
-    /// Somebody has connected. On a full node the newcomer gets the seat of one who has to log in and has not: silence must not keep users out.
+    /// Acquires a permit for a new connection. On a full node, it evicts a client that has yet to log in, so that idle connections cannot
+    /// lock users out.
     pub(super) fn seat(&mut self, now: Mono, from: &Requester, effects: &mut Effects<Mail>) -> Placed {
         let mut seat = self.access.login_desk.seating.seats.take(from.address());
         if matches!(seat, Err(Full::Node(_))) && self.unseat_oldest_stranger(effects) {
@@ -143,7 +144,7 @@ impl ShardHost {
         self.access.login_desk.seating.place(now, from, seat)
     }
 
-    /// Connections without a seat end whose clients have said nothing.
+    /// Closes the connections without a permit whose clients have sent nothing in time.
     pub(super) fn cut_off_unseated(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         let seating = &mut self.access.login_desk.seating;
         while seating.deadline().is_some_and(|end| end <= now)
@@ -156,7 +157,7 @@ impl ShardHost {
         }
     }
 
-    /// How near the node is to its limit. The first shard tells it for all of them.
+    /// Returns counters for the node's connections and their limit. Only the first shard reports them.
     pub(super) fn seat_counters(&self) -> impl Iterator<Item = Counter> {
         let seats = &self.access.login_desk.seating.seats;
         let is_told = self.state.identity.shard == ShardId(0) && seats.limit() > 0;
@@ -167,7 +168,7 @@ impl ShardHost {
 }
 
 impl AccessControl {
-    /// What has become of this shard's connections.
+    /// Returns counters for this shard's opened, closed and refused connections.
     pub(super) fn connection_counters(&self) -> impl Iterator<Item = Counter> {
         let Seating { opened, closed, refused, .. } = self.login_desk.seating;
         let counters = [
@@ -178,7 +179,7 @@ impl AccessControl {
         counters.into_iter().map(|(name, value)| Counter { name: name.to_owned(), value })
     }
 
-    /// How many connections this shard takes.
+    /// Returns the counter for this shard's connection limit.
     pub(super) fn room_counter(&self) -> Option<Counter> {
         let value = self.login_desk.seating.room;
         (value > 0).then(|| Counter { name: "connections_limit".to_owned(), value })

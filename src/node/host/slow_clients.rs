@@ -1,5 +1,5 @@
-//! What is done about clients that hold memory which others wait for: those that send half a frame and those that never
-//! take their answers; and what is counted of those that send too much at once.
+//! Disconnects clients that hold memory which others wait for, by sending a partial frame or never reading their responses. Also counts
+//! clients that send oversized requests.
 
 use std::time::Duration;
 
@@ -10,21 +10,21 @@ use ringmain_shard::time::Mono;
 use super::mail::Mail;
 use crate::host::components::Clients;
 
-/// Between two looks for answers that nobody takes.
+/// Interval between two checks for unread responses.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
-/// Between two lines about requests that are too large: their clients send them again and again.
+/// Minimum interval between two log lines about oversized requests, since clients keep retrying them.
 const REPEAT_EVERY: Duration = Duration::from_secs(60);
 
-/// What one shard knows of slow clients.
+/// One shard's state for detecting slow clients.
 #[derive(Debug, Default)]
 pub(crate) struct SlowClients {
-    /// When answers that nobody takes are looked for next; `None` while nothing is sent.
+    /// When to check for unread responses next; `None` while nothing is being sent.
     next_look: Option<Mono>,
-    /// Connections that were cut off so far.
+    /// The number of connections closed so far.
     cut_off: u64,
-    /// When a request that is too large was told of last.
+    /// When an oversized request was last logged.
     told_at: Option<Mono>,
-    /// Those that came since, and were not told of.
+    /// Oversized requests since then that were not logged.
     untold: u64,
 }
 
@@ -33,12 +33,12 @@ impl SlowClients {
         self.next_look
     }
 
-    /// How many connections were cut off.
+    /// Returns the number of connections closed.
     pub(crate) fn cut_off(&self) -> u64 {
         self.cut_off
     }
 
-    /// A connection ends because a request on it is too large. If that is to be told now: how many others were not.
+    /// Counts a connection closed for an oversized request. If it is to be logged now, returns how many others were not.
     pub(crate) fn handle_too_large(&mut self, now: Mono) -> Option<u64> {
         self.cut_off += 1;
         if self.told_at.is_some_and(|told_at| now.since(told_at) < REPEAT_EVERY) {
@@ -51,7 +51,7 @@ impl SlowClients {
 }
 
 impl Clients {
-    /// Starts what a connection has to start.
+    /// Starts a connection's pending send, receive or close.
     pub(crate) fn poll_connection(&mut self, now: Mono, id: ConnectionId, effects: &mut Effects<Mail>) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         connection.poll(now, &mut self.frame_room, effects);
@@ -60,12 +60,11 @@ impl Clients {
         }
     }
 
-    /// Cuts off connections whose frames come too slowly while others wait, and those that have not taken an answer for
-    /// long.
+    /// Closes connections whose frames arrive too slowly while others wait, and those that have left a response unread for too long.
     pub(crate) fn cut_off_slow_clients(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         while let Some(id) = self.frame_room.poll_overdue(now) {
             if let Some(connection) = self.connections.get_mut(&id) {
-                tracing::debug!(?id, "cut off: a large frame stopped half-way while others wait for room");
+                tracing::debug!(?id, "disconnected: a large frame stalled while others wait for memory");
                 connection.abort(effects);
                 self.slow_clients.cut_off += 1;
             }
@@ -74,7 +73,7 @@ impl Clients {
             let mut is_any_sending = false;
             for (id, connection) in &mut self.connections {
                 if connection.is_untaken(now) {
-                    tracing::debug!(?id, "cut off: its client does not take its answers");
+                    tracing::debug!(?id, "disconnected: the client does not read its responses");
                     connection.abort(effects);
                     self.slow_clients.cut_off += 1;
                 }

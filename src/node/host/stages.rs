@@ -1,7 +1,7 @@
-//! How long produce requests spend in each of their stages: always counted, handed out by the `stages` request.
+//! Measures how long produce requests spend in each stage. Always on; reported by the `stages` request.
 //!
-//! Nothing here reads a clock. What happens between two events is known to their times, so a stage that begins or ends
-//! within an event is taken to do so at that event's end.
+//! Nothing here reads a clock. Only the times of events are known, so a stage that begins or ends within an event is taken to do so at the
+//! end of that event.
 
 use core::time::Duration;
 
@@ -11,16 +11,16 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::ids::ShardId;
 use ringmain_wire::native::messages::{LatencyBucket, ShardStages, StageLatency};
 
-/// The times of a produce request that are known when its last batch is settled.
+/// The timestamps of a produce request that are known when its last batch has completed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProduceTimes {
-    /// Since when its bytes were there, as far as that can be known.
+    /// When its bytes arrived, as far as that can be known.
     pub arrived: Mono,
-    /// When its last batch was settled.
+    /// When its last batch completed.
     pub settled: Mono,
 }
 
-/// Latencies of one shard, but for those that its store counts. Owned by the shard; view: core.
+/// The latencies of one shard, except those that its store measures. Owned by the shard and local to its core.
 #[derive(Debug, Default)]
 pub(crate) struct Stages {
     socket_read: Latencies,
@@ -28,15 +28,15 @@ pub(crate) struct Stages {
     validate: Latencies,
     reply: Latencies,
     total: Latencies,
-    /// When this turn's first event was handled; what it completes was there by then.
+    /// When this iteration's first event was handled; all of the iteration's input had arrived by then.
     turn_began: Option<Mono>,
     event_began: Mono,
-    /// Batches looked at since then.
+    /// Batches validated since the current event began.
     looked_at: u64,
 }
 
 impl Stages {
-    /// The next event is handled, or the turn comes to its end.
+    /// Records the time at which the next event, or the end of the iteration, is handled.
     pub(crate) fn handle_time(&mut self, now: Mono) {
         if self.looked_at > 0 {
             let latency = now.since(self.event_began);
@@ -46,44 +46,44 @@ impl Stages {
         self.turn_began.get_or_insert(now);
     }
 
-    /// The time of what is being dealt with.
+    /// Returns the time of the current event.
     pub(crate) fn event_began(&self) -> Mono {
         self.event_began
     }
 
-    /// By when everything was there that this turn deals with; `now` if it has only just begun.
+    /// Returns the time by which this iteration's input had arrived; `now` if the iteration has only just begun.
     pub(crate) fn turn_began(&self, now: Mono) -> Mono {
         self.turn_began.unwrap_or(now)
     }
 
-    /// The turn is over, and the next may come much later: what was looked at since its end began is not counted.
+    /// Ends the iteration. Batches validated in its final phase are not measured, because the next iteration may come much later.
     pub(crate) fn finish_turn(&mut self) {
         self.turn_began = None;
         self.looked_at = 0;
     }
 
-    /// A request begins to be handled whose bytes were there since `arrived`.
+    /// Records the start of handling a request whose bytes arrived at `arrived`.
     pub(crate) fn handle_request(&mut self, now: Mono, arrived: Mono) {
         self.socket_read.record(now.since(arrived), 1);
     }
 
-    /// A batch is being looked at.
+    /// Counts a batch that is being validated.
     pub(crate) fn handle_batch(&mut self) {
         self.looked_at += 1;
     }
 
-    /// A batch, or what became of it, has come from another shard, which let it go at `sent`.
+    /// Records the arrival of a batch, or its result, that another shard sent at `sent`.
     pub(crate) fn handle_mail(&mut self, now: Mono, sent: Mono) {
         self.mailbox.record(now.since(sent), 1);
     }
 
-    /// The answer to a request is out.
+    /// Records that the response to a request has been sent.
     pub(crate) fn handle_replied(&mut self, now: Mono, times: ProduceTimes) {
         self.reply.record(now.since(times.settled), 1);
         self.total.record(now.since(times.arrived), 1);
     }
 
-    /// All stages in the order in which a request goes through them.
+    /// Returns the latencies of all stages, in the order in which a request passes through them.
     pub(crate) fn tell(&self, shard: ShardId, store: &StoreStages) -> ShardStages {
         let stages = [
             ("socket_read", &self.socket_read),

@@ -1,4 +1,4 @@
-//! What the shards of this node hold and have done, and how long it took: asked of any of them, gathered from all.
+//! Gathers statistics and latencies from the shards of this node. Any shard can receive the request and queries the others.
 
 use ringmain_metadata::health::counter_of;
 use ringmain_shard::effect::{Effect, Effects};
@@ -22,7 +22,7 @@ use crate::host::components::{Clients, ShardState};
 use crate::hot::host::{heat_counters, heat_here};
 use crate::kafka::describe_quorum::metadata_log;
 
-/// A question about several shards, on its way through them.
+/// A query to several shards that is waiting for their reports.
 #[derive(Debug)]
 pub(crate) struct StatsGather {
     reply: Reply,
@@ -31,7 +31,7 @@ pub(crate) struct StatsGather {
     missing: usize,
 }
 
-/// What shards have reported, by number.
+/// The reports gathered so far, ordered by shard number when complete.
 #[derive(Debug, Default)]
 pub(crate) struct ShardReports {
     pub(crate) stats: Vec<ShardStats>,
@@ -39,7 +39,7 @@ pub(crate) struct ShardReports {
     pub(crate) replicas: Vec<PartitionReplicas>,
     pub(crate) cluster: ClusterDescription,
     pub(crate) drivers: DriversResponse,
-    /// Bytes of batches of each partition.
+    /// The size of each partition, in bytes of batches.
     pub(crate) sizes: Vec<(PartitionId, u64)>,
     pub(crate) metadata: MetadataLog,
     pub(crate) layout: Box<LayoutResponse>,
@@ -47,7 +47,7 @@ pub(crate) struct ShardReports {
     pub(crate) heat: Vec<ShardHeat>,
 }
 
-/// What is counted in one way through all partitions.
+/// Totals computed in one pass over all partitions.
 #[derive(Debug, Default)]
 struct PartitionTotals {
     partitions: u64,
@@ -57,22 +57,22 @@ struct PartitionTotals {
 }
 
 impl ShardHost {
-    /// How many shares of fetches have had to wait for memory that others had not given back.
+    /// Returns how many sub-fetches have had to wait for borrowed memory to be returned.
     pub fn fetches_held_back(&self) -> u64 {
         self.data.lending.waits()
     }
 
-    /// How many produce requests have had to wait for room.
+    /// Returns how many produce requests have had to wait for capacity.
     pub fn produces_held_back(&self) -> u64 {
         self.data.congestion.waits()
     }
 
-    /// Open connections.
+    /// Returns the number of open connections.
     pub fn connections(&self) -> usize {
         self.clients.connections.len()
     }
 
-    /// Asks shards of this node, one at least.
+    /// Queries the `wanted` shards of this node, of which there must be at least one.
     pub(crate) fn stats(
         &mut self,
         from: &Requester,
@@ -117,7 +117,7 @@ impl ShardHost {
         Flow::Next
     }
 
-    /// A shard has reported; answers when it was the last.
+    /// Records a shard's report, and responds if it was the last one.
     pub(crate) fn handle_report(&mut self, number: RequestNumber, report: ShardReport) {
         let Some(Waiting::Stats(gather)) = self.requests.get_mut(number) else {
             unreachable!("a shard reported twice");
@@ -151,7 +151,7 @@ impl ShardHost {
         }
     }
 
-    /// What this shard says about itself.
+    /// Returns this shard's report for a query.
     pub(crate) fn report(&self, question: Question) -> ShardReport {
         match question {
             Question::Stats => ShardReport::Stats(self.stats_here()),
@@ -194,7 +194,7 @@ impl ShardHost {
         ShardStats { shard: self.state.identity.shard, memory: memory.collect(), counters: self.counters() }
     }
 
-    /// This shard's counters, as `cluster info` and `cluster health` get them.
+    /// Returns this shard's counters, as used by `cluster info` and `cluster health`.
     pub fn counters(&self) -> Vec<Counter> {
         let PartitionTotals { partitions, damaged, segments, segment_bytes } = self.state.partition_totals();
         let StoreCounters {
@@ -286,7 +286,7 @@ impl ShardHost {
             ("index_files_read_total", index_files_read),
         ];
         let counters = counters.into_iter().map(|(name, value)| Counter { name: name.to_owned(), value });
-        // Behind those that all shards have.
+        // These follow the counters that every shard has.
         counters
             .chain(heat_counters(self))
             .chain(self.access.connection_counters())
@@ -326,7 +326,7 @@ impl ShardState {
 }
 
 impl Clients {
-    /// What connections hold that is counted nowhere else: small frames, and answers that carry no records.
+    /// Returns the connection memory that is not counted elsewhere: small frames, and responses without records.
     fn connection_memory(&self) -> MemoryOwner {
         let held = self.connections.iter().map(|(&id, connection)| {
             let is_in_room = self.frame_room.is_held_by(id);

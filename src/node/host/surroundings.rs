@@ -1,4 +1,4 @@
-//! What a shard is told of the node around it, and only tells on.
+//! Node-level information that a shard is given only to report it: client ports and TLS state.
 
 use std::sync::Arc;
 
@@ -12,27 +12,27 @@ use ringmain_wire::native::messages::Counter;
 use super::ShardHost;
 use crate::host::components::AccessControl;
 
-/// What a node with a certificate tells of that, and of those who connect over TLS.
+/// The certificate state and TLS statistics of a node that has a certificate.
 #[derive(Debug)]
 pub struct EncryptionTold {
     pub certificate: Standing,
     pub handshakes: Arc<TlsCounters>,
-    /// Of this shard alone.
+    /// The TLS memory of this shard only.
     pub memory: Arc<TlsMemory>,
 }
 
 impl ShardHost {
-    /// Clients at the wrong port are sent to these.
+    /// Sets the ports to which clients on the wrong port are referred.
     pub fn set_client_ports(&mut self, ports: ClientPorts) {
         self.clients.wrong_ports = WrongPorts::new(ports);
     }
 
-    /// This node has a certificate, and counts who connects over TLS.
+    /// Sets the node's certificate state and TLS statistics.
     pub fn set_encryption(&mut self, encryption: Option<EncryptionTold>) {
         self.access.encryption = encryption;
     }
 
-    /// How that stands. The first shard tells it for all of them.
+    /// Returns the certificate and handshake counters. Only the first shard reports them.
     pub(super) fn encryption_counters(&self) -> impl Iterator<Item = Counter> {
         let told = self.access.encryption.iter().filter(|_| self.state.identity.shard == ShardId(0));
         let counters = told.flat_map(|EncryptionTold { certificate, handshakes, .. }| {
@@ -49,7 +49,7 @@ impl ShardHost {
 }
 
 impl AccessControl {
-    /// What encryption takes of its memory.
+    /// Returns the memory that this shard uses for TLS.
     pub(super) fn encryption_memory(&self) -> impl Iterator<Item = MemoryOwner> {
         self.encryption.iter().flat_map(|told| told.memory.owners())
     }

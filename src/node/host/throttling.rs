@@ -1,7 +1,7 @@
-//! Holds clients to their quotas: what they take is counted, and the connection of who has taken too much is not read for a while.
+//! Enforces client quotas: usage is metered, and a connection that exceeds its quota is not read for a while.
 //!
-//! Nobody waits before being served once, and everybody waits for all that those owe who share the quota. So together they get what it
-//! gives, however many connections and shards they have.
+//! A client is always served once before it waits, and then waits for the combined debt of all clients that share its quota. Together they
+//! therefore get the quota's rate, however many connections and shards they use.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -20,24 +20,24 @@ use super::post::{Letter, Post};
 use super::requester::Requester;
 use crate::host::components::{Clients, ShardState};
 
-/// Longest that a new connection waits for the quota of its address; otherwise it is closed, as with Kafka.
+/// The longest that a new connection waits for its address's quota; beyond that it is closed, as in Kafka.
 const ADMITTED_WITHIN: Duration = Duration::from_secs(1);
 
-/// Whom one shard holds back. Its meters have the view of the node.
+/// The throttling state of one shard. Its meters cover the whole node.
 #[derive(Debug)]
 pub(crate) struct Throttling {
     meters: Meters,
     post: Post<Used>,
-    /// Connections that are not read, by when they are again.
+    /// Muted connections, ordered by when they are read again.
     muted: BTreeSet<(Mono, ConnectionId)>,
-    /// That of the quotas for which they wait.
+    /// The edition of the quotas under which they were muted.
     edition: u64,
     throttled: u64,
     waited: Duration,
 }
 
 impl Throttling {
-    /// Of one of so many shards.
+    /// Creates the state for one of `shards` shards.
     pub(crate) fn new(shards: u16) -> Self {
         let (meters, post, muted) = (Meters::default(), Post::new(shards), BTreeSet::new());
         Self { meters, post, muted, edition: 0, throttled: 0, waited: Duration::ZERO }
@@ -47,12 +47,12 @@ impl Throttling {
         &self.meters
     }
 
-    /// Requests and new connections that were above a quota, since the start.
+    /// Returns the number of requests and new connections that exceeded a quota since startup.
     pub(crate) fn throttled(&self) -> u64 {
         self.throttled
     }
 
-    /// How long all of them were to wait.
+    /// Returns the total throttle time imposed.
     pub(crate) fn waited_ms(&self) -> u64 {
         u64::try_from(self.waited.as_millis()).unwrap_or(u64::MAX)
     }
@@ -61,24 +61,24 @@ impl Throttling {
         MemoryOwner { name: "quotas", bytes: self.meters.bytes(), bytes_max: Some(Meters::BYTES_MAX) }
     }
 
-    /// Something was refused for a quota.
+    /// Counts a rejection due to a quota.
     pub(crate) fn note_refused(&mut self) {
         self.throttled += 1;
     }
 
-    /// A connection has closed that was to wait until then.
+    /// Removes a connection that was muted until `muted_until`.
     pub(crate) fn forget(&mut self, id: ConnectionId, muted_until: Option<Mono>) {
         if let Some(until) = muted_until {
             self.muted.remove(&(until, id));
         }
     }
 
-    /// Another shard tells what it has served.
+    /// Handles another shard's usage report.
     pub(crate) fn handle_post(&mut self, now: Mono, from: ShardId, letter: Letter<Used>) {
         self.post.open(from, letter).into_iter().for_each(|used| self.meters.handle_used(now, used));
     }
 
-    /// When somebody is read again, or other shards are to be told something and have room for it.
+    /// Returns when a connection is to be unmuted, or when usage is to be reported to other shards if the outbox is empty.
     pub(crate) fn deadline(&self, quotas: &Quotas) -> Option<Mono> {
         let told = self.meters.deadline().filter(|_| self.post.is_empty());
         let read = self
@@ -90,7 +90,7 @@ impl Throttling {
 }
 
 impl ShardHost {
-    /// The quota that holds for a connection, if one does. The node has none for what it does by itself.
+    /// Returns the quota account that applies to a connection, if any. The node's own requests have none.
     pub(crate) fn account(&mut self, id: ConnectionId, key: Key) -> Option<Account> {
         if !self.state.has_quotas() {
             return None;
@@ -101,13 +101,13 @@ impl ShardHost {
         connection.standing.account(self.state.catalog.quotas(), self.state.identity.seed, user.as_ref(), key)
     }
 
-    /// Counts what a connection has taken, and gives how long those have to wait who share its quota.
+    /// Charges a connection's usage, and returns how long the clients that share its quota must wait.
     pub(crate) fn charge(&mut self, now: Mono, id: ConnectionId, key: Key, amount: usize) -> Duration {
         let account = self.account(id, key);
         account.map_or(Duration::ZERO, |account| self.throttling.meters.charge(now, account, amount))
     }
 
-    /// A produce request of so many bytes is taken.
+    /// Charges an accepted produce request of `bytes` bytes.
     pub(crate) fn charge_produced(&mut self, now: Mono, id: ConnectionId, bytes: usize) {
         if self.state.has_quotas() {
             let wait = self.charge(now, id, Key::Produce, bytes);
@@ -115,7 +115,8 @@ impl ShardHost {
         }
     }
 
-    /// How many bytes of records a fetch may be given: what its quota gives in a second. None if it has to wait; then it is muted.
+    /// Returns the record bytes that a fetch may return: one second's worth of its quota. If it must wait, mutes the connection and returns
+    /// `None`.
     pub(crate) fn admit_fetch(&mut self, now: Mono, id: ConnectionId) -> Option<usize> {
         let Some(account) = self.account(id, Key::Consume) else { return Some(usize::MAX) };
         let standing = &mut self.clients.connections.get_mut(&id)?.standing;
@@ -133,12 +134,12 @@ impl ShardHost {
         Some(account.rate() as usize)
     }
 
-    /// Counts a new connection for its address. Gives how long it has to wait; none if it is one too many, and to be closed.
+    /// Charges a new connection to its address. Returns how long it must wait, or `None` if it is to be closed.
     pub(crate) fn admit_connection(&mut self, now: Mono, from: &Requester) -> Option<Duration> {
         let Some(address) = from.address().filter(|_| self.state.has_quotas()) else {
             return Some(Duration::ZERO);
         };
-        // The gateway comes that way, for everybody.
+        // The gateway connects this way, on behalf of all its clients.
         if from.listener == Listener::Native && from.is_of_this_host() {
             return Some(Duration::ZERO);
         }
@@ -154,7 +155,7 @@ impl ShardHost {
         Some(self.throttling.meters.charge(now, account, 1))
     }
 
-    /// A connection is not read for so long, which may be no time at all.
+    /// Stops reading from a connection for `wait`, which may be zero.
     pub(crate) fn mute(&mut self, now: Mono, id: ConnectionId, wait: Duration) {
         let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         connection.standing.wait = wait;
@@ -165,7 +166,7 @@ impl ShardHost {
         }
     }
 
-    /// A connection is not read until then at least.
+    /// Stops reading from a connection until at least `until`.
     pub(crate) fn mute_until(&mut self, id: ConnectionId, until: Mono) {
         let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         let (throttling, muted_until) = (&mut self.throttling, &mut connection.standing.muted_until);
@@ -177,7 +178,8 @@ impl ShardHost {
         throttling.muted.insert((until, id));
     }
 
-    /// What a Kafka client is told of its wait for a quota, never 0 where there is one; or of what is left of that for a hot partition.
+    /// Returns the throttle time to report to a Kafka client: its quota delay, rounded up so that it is never 0, or the remaining delay for
+    /// a hot partition.
     pub(crate) fn throttle_time_ms(&self, id: ConnectionId) -> i32 {
         let may_wait = self.state.has_quotas() || self.hot.is_pushing_back();
         let Some(connection) = may_wait.then(|| self.clients.connections.get(&id)).flatten() else {
@@ -189,7 +191,7 @@ impl ShardHost {
         i32::try_from(for_quota.as_nanos().div_ceil(1_000_000).max(left.as_millis())).unwrap_or(i32::MAX)
     }
 
-    /// Connections are read again whose time is over; all of them when quotas have changed, which theirs may have.
+    /// Unmutes the connections whose delay has passed, or all of them if the quotas have changed.
     pub(crate) fn unmute(&mut self, now: Mono) {
         while let Some(&(until, id)) = self.throttling.muted.first()
             && (until <= now || self.throttling.edition != self.state.catalog.quotas().edition())
@@ -203,7 +205,7 @@ impl ShardHost {
         }
     }
 
-    /// Tells other shards what was served here. While one of them takes no letters, that is added up.
+    /// Reports this shard's usage to the other shards. While one of them accepts no envelopes, usage accumulates.
     pub(crate) fn poll_quota_post(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         let Throttling { meters, post, .. } = &mut self.throttling;
         if meters.deadline().is_some() && post.is_empty() {
@@ -222,14 +224,14 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// Whether anybody has a quota: without, nothing is counted.
+    /// Whether any quota is set. If none is, nothing is metered.
     pub(crate) fn has_quotas(&self) -> bool {
         !self.catalog.quotas().is_empty()
     }
 }
 
 impl Clients {
-    /// The client of a connection calls itself so.
+    /// Sets the client ID of a connection.
     pub(crate) fn name_client(&mut self, id: ConnectionId, name: &str) {
         self.connections.entry(id).and_modify(|connection| connection.standing.name_client(name));
     }

@@ -1,5 +1,5 @@
-//! Cuts the suffix of a partition, as a new leader makes a follower do. Where the batch that is cut lies only in a
-//! segment, it is looked for first.
+//! Truncates a partition, as a follower does for a new leader. If the batch at the truncation offset is only in a segment, it is looked up
+//! first.
 
 use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
@@ -11,15 +11,15 @@ use super::mail::Mail;
 use super::mail::RequestNumber;
 use super::requests::{Waiting, ticket};
 
-/// The end of a truncation that took a while: the partition and where it was cut, if it was.
+/// The result of an asynchronous truncation: the partition, and its new end offset or an error.
 pub type Truncated = (PartitionId, Result<Offset, Reason>);
 
 impl ShardHost {
-    /// Cuts a partition of this shard at `offset`, or where the batch begins that holds it, and says where that was. None
-    /// when that has to be found out first: [`poll_truncated`](Self::poll_truncated) tells.
+    /// Truncates a partition of this shard at `offset`, or at the start of the batch that contains it, and returns the new end. Returns
+    /// `None` if that must be looked up first; [`poll_truncated`](Self::poll_truncated) then returns the result.
     ///
     /// # Errors
-    /// When the partition is unknown or the log takes no more.
+    /// Returns an error if the partition is unknown or the log accepts no more writes.
     pub fn truncate(
         &mut self,
         partition: PartitionId,
@@ -38,12 +38,12 @@ impl ShardHost {
         Ok(None)
     }
 
-    /// The next truncation that took a while and has ended.
+    /// Returns the next completed asynchronous truncation.
     pub fn poll_truncated(&mut self) -> Option<Truncated> {
         self.state.truncated.pop_front()
     }
 
-    /// The batch was found, or not.
+    /// Handles the result of the batch lookup for a truncation.
     pub(crate) fn handle_batch_found(
         &mut self,
         number: RequestNumber,

@@ -1,5 +1,5 @@
-//! How long the turns of a shard's loop last, during which nobody else is served; and how much of what can wait is done in each, so that
-//! they stay short.
+//! Measures a shard's event loop iterations, during which no other client is served, and limits the deferrable work in each to keep them
+//! short.
 
 use core::time::Duration;
 
@@ -7,41 +7,41 @@ use ringmain_coordinators::groups::Allowance;
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Mono;
 
-/// A turn that does what can wait is to last no longer.
+/// The target maximum duration of an iteration that does deferrable work.
 const TURN_TIME_MAX: Duration = Duration::from_millis(2);
-/// Longer ones are counted.
+/// Iterations longer than this are counted.
 const LONG: Duration = Duration::from_millis(10);
-/// How long the longest turn is told of, at least.
+/// The minimum time for which the longest iteration is reported.
 const TOLD_FOR: Duration = Duration::from_secs(60);
 
-/// Work in one turn, in steps of about a microsecond each: at the beginning, and at most. What nobody has touched for a while takes ten times
-/// as long, and the first such turn is as long as that makes it.
+/// The initial and maximum work per iteration, in steps of about a microsecond. Steps on cold data take ten times as long, which the first
+/// such iteration does not compensate for.
 const STEPS: usize = 250;
-/// Where steps take much longer than that, as few are done.
+/// The minimum work per iteration, for when steps take much longer.
 const STEPS_MIN: usize = 10;
 
-/// Requests without batches that are smaller are dealt with as they come.
+/// Requests without batches that are smaller than this are handled immediately.
 const LARGE_REQUEST_BYTES: usize = 16 * 1024;
-/// Of larger ones so much is dealt with in a step.
+/// The bytes of a large request that count as one step.
 const REQUEST_BYTES_A_STEP: usize = 128;
 
-/// Whether a request of so many bytes may take several turns.
+/// Whether a request of this size may take several iterations.
 pub(crate) const fn is_large(bytes: usize) -> bool {
     bytes >= LARGE_REQUEST_BYTES
 }
 
-/// The turns of one shard.
+/// The iteration statistics and work budget of one shard.
 #[derive(Debug)]
 pub(crate) struct Turns {
-    /// The longest since then, and in the time before.
+    /// The longest iteration since `since`; `longest_before` is that of the previous period.
     longest: Duration,
     longest_before: Duration,
     since: Mono,
     long: u64,
     steps: usize,
-    /// Those that are left in this turn for large answers.
+    /// The steps left in this iteration for large responses.
     left: Allowance,
-    /// Connections whose next request waits for another turn.
+    /// Connections whose next request waits for the next iteration.
     postponed: Vec<ConnectionId>,
 }
 
@@ -54,7 +54,7 @@ impl Default for Turns {
 }
 
 impl Turns {
-    /// One is over. If it was long the next does half as much of what can wait, whatever has made it long.
+    /// Records a finished iteration. If it was long, for whatever reason, the next one does half as much deferrable work.
     pub(crate) fn handle(&mut self, began: Mono, ended: Mono) {
         let took = ended.since(began);
         if ended.since(self.since) > TOLD_FOR {
@@ -70,28 +70,29 @@ impl Turns {
         }
     }
 
-    /// The longest of the last one or two minutes.
+    /// Returns the longest iteration of the last one to two minutes.
     pub(crate) fn longest_ms(&self) -> u64 {
         let longest = self.longest.max(self.longest_before);
         u64::try_from(longest.as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// How many were long, since the start.
+    /// Returns the number of long iterations since startup.
     pub(crate) fn long(&self) -> u64 {
         self.long
     }
 
-    /// What large answers may still take in this turn.
+    /// Returns the budget left in this iteration for large responses.
     pub(crate) fn left(&self) -> Allowance {
         self.left
     }
 
-    /// Some of that was made use of.
+    /// Stores the budget that remains after some was spent.
     pub(crate) fn set_left(&mut self, left: Allowance) {
         self.left = left;
     }
 
-    /// Whether a request of so many bytes is read in this turn: large ones name very much. If not its connection is resumed in the next one.
+    /// Returns whether a request of this size is decoded in this iteration, since large ones have many elements. If not, its connection is
+    /// resumed in the next one.
     pub(crate) fn admit_request(&mut self, connection: ConnectionId, bytes: usize) -> bool {
         if !is_large(bytes) {
             return true;
@@ -104,23 +105,23 @@ impl Turns {
         is_admitted
     }
 
-    /// The next request of a connection is dealt with in the next turn.
+    /// Defers a connection's next request to the next iteration.
     pub(crate) fn postpone(&mut self, connection: ConnectionId) {
         self.postponed.push(connection);
     }
 
-    /// The events of a turn are dealt with: connections that have waited since the one before. There is time for further large answers.
+    /// Returns the deferred connections and renews the budget for large responses. Called once an iteration's events have been handled.
     pub(crate) fn take_postponed(&mut self) -> Vec<ConnectionId> {
         self.left = Allowance::new(self.steps);
         core::mem::take(&mut self.postponed)
     }
 
-    /// At once, if somebody waits for the next turn.
+    /// Returns an immediate deadline if a connection is waiting for the next iteration.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         (!self.postponed.is_empty()).then_some(Mono(0))
     }
 
-    /// How many steps of what can wait the next turn may do.
+    /// Returns how many steps of deferrable work the next iteration may do.
     pub(crate) fn steps(&self) -> usize {
         self.steps
     }

@@ -15,7 +15,7 @@ use super::{whole, work_of};
 
 /// The smallest window, in units of [`work_of`]. It keeps a local disk busy.
 const WINDOW_MIN: u64 = 1 << 20;
-/// Where followers or the disk are far away, the window is this multiple of the bandwidth-delay product.
+/// If followers or the disk have a high latency, the window is this multiple of the bandwidth-delay product.
 const WINDOW_GAIN: f64 = 1.5;
 /// The lowest latency is taken over one to two such periods, so that a stall of the disk does not widen the window.
 const LATENCY_PERIOD: Duration = Duration::from_secs(5);
@@ -23,11 +23,11 @@ const LATENCY_PERIOD: Duration = Duration::from_secs(5);
 const PROBE_EVERY: u32 = 32;
 /// A batch that is unacknowledged for this long leaves the window: its partition is stalled, and the store's own limits apply.
 const STALLED_AFTER: Duration = Duration::from_secs(1);
-/// The part of the shard's work from which a partition is bulk.
+/// The fraction of the shard's work from which a partition is bulk.
 const BULK_SHARE: f64 = 1.0 / 16.0;
-/// The part that all bulk partitions must make together. It bounds the writes that overtake them.
+/// The fraction that all bulk partitions must reach together. It bounds the writes that overtake them.
 const BULK_SHARE_TOTAL: f64 = 0.8;
-/// Less work a second is no bulk load.
+/// The minimum work per second of a bulk partition.
 const BULK_RATE_MIN: f64 = (8 << 20) as f64;
 /// Windows stay for this long after the last write to another partition.
 const NEIGHBOUR_TIMEOUT: Duration = Duration::from_secs(10);
@@ -37,9 +37,9 @@ const NEIGHBOUR_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) enum Priority {
     /// The shard has no bulk partition: first come, first served.
     Normal,
-    /// It writes to no bulk partition, and overtakes the requests that wait.
+    /// The request writes to no bulk partition, and overtakes the waiting requests.
     High,
-    /// It writes to this bulk partition, and waits while that one's window is full.
+    /// The request writes to this bulk partition, and waits while its window is full.
     Bulk(PartitionId),
 }
 
@@ -56,7 +56,7 @@ pub(crate) struct BulkWindows {
 struct Window {
     partition: PartitionId,
     limit: u64,
-    /// The work of `batches`.
+    /// The total work of `batches`.
     queued: u64,
     /// Appended and not yet acknowledged, oldest first.
     batches: VecDeque<Queued>,
@@ -83,8 +83,8 @@ struct MinLatency {
 }
 
 impl BulkWindows {
-    /// Decides which partitions are bulk and sizes their windows. `loads` still count the interval that ends now, of `seconds`, in which
-    /// the shard has appended `led_work` as a leader. `batches` is the store's counter, which includes those appended as a follower.
+    /// Decides which partitions are bulk and sizes their windows. `loads` still include the interval of `seconds` that ends now, in which
+    /// the shard appended `led_work` as a leader. `batches` is the store's counter, which includes batches appended as a follower.
     pub(super) fn update(
         &mut self,
         now: Mono,
@@ -117,7 +117,7 @@ impl BulkWindows {
         }
     }
 
-    /// A batch that ends at `end` was appended.
+    /// Records the append of a batch that ends at `end`.
     pub(super) fn handle_append(&mut self, now: Mono, partition: PartitionId, end: Offset, bytes: usize) {
         if let Some(window) = self.windows.iter_mut().find(|window| window.partition == partition) {
             let (work, is_probe) = (work_of(bytes), window.is_draining && window.batches.is_empty());
@@ -151,7 +151,7 @@ impl BulkWindows {
         !self.windows.is_empty()
     }
 
-    /// The priority of a request that writes to `partitions`.
+    /// Returns the priority of a request that writes to `partitions`.
     pub(crate) fn priority(&self, partitions: impl Iterator<Item = PartitionId>) -> Priority {
         if !self.is_active() {
             return Priority::Normal;
@@ -194,7 +194,7 @@ impl MinLatency {
         }
     }
 
-    /// Zero before the first sample.
+    /// Returns the lowest latency, or zero before the first sample.
     fn get(&self) -> Duration {
         self.current.map(|(_, lowest)| lowest).into_iter().chain(self.previous).min().unwrap_or_default()
     }

@@ -1,45 +1,45 @@
-//! How much hot partitions get while they are pushed back: as much as leaves their shard at ease.
+//! Controls the rate of throttled hot partitions: as high as possible without congesting their shard.
 
-/// They begin with such a part of what they got done unhindered.
+/// The initial rate, as a fraction of the unthrottled throughput.
 const FIRST_PART: f64 = 0.1;
-/// They always get so much more than was usual for them, to work off what a spike or a stall of the disk has left.
+/// The minimum rate, as a multiple of the usual rate, so that the backlog from a spike or a disk stall can drain.
 const ABOVE_USUAL: f64 = 1.25;
-/// From look to look.
+/// The factors by which the rate rises or falls per sample.
 const RISE: f64 = 1.04;
 const FALL: f64 = 0.85;
-/// So many looks in a row at which they take less than such a part of what they may end it.
+/// Throttling ends after this many consecutive samples in which less than `USED_PART` of the allowed rate is used.
 const UNUSED_LOOKS: u8 = 8;
 const USED_PART: f64 = 0.85;
 
-/// What a look has found; work a second.
+/// The measurements of one sample. Rates are in work per second.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Seen {
-    /// Of the hot partitions.
+    /// The rate of the hot partitions.
     pub(super) hot: f64,
-    /// Of all.
+    /// The rate of all partitions.
     pub(super) all: f64,
-    /// Whether others found the shard about as they would without.
+    /// Whether the shard served other partitions about as well as without the hot ones.
     pub(super) is_at_ease: bool,
-    /// How many shards their producers may have come to.
+    /// The maximum number of shards that their producers may be connected to.
     pub(super) senders_max: u32,
 }
 
-/// Work a second.
+/// The state of the rate controller. Rates are in work per second.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Control {
     allowed: f64,
     least: f64,
-    /// What they got done unhindered.
+    /// The unthrottled throughput of the hot partitions.
     capacity: f64,
-    /// Among how many shards that is divided. It follows from what arrives: their producers may have come to any of them.
+    /// The number of shards among which the rate is divided. Inferred from the arriving traffic, since producers may connect to any shard.
     senders: f64,
     unused_looks: u8,
-    /// No look has followed it yet.
+    /// No sample has been taken since throttling began.
     is_new: bool,
 }
 
 impl Control {
-    /// For partitions that got `capacity` done, and `usual` before the rush. They get `least_part` of the former in any case.
+    /// Starts throttling partitions that reached `capacity`, and had `usual` before the spike. They always get `least_part` of `capacity`.
     pub(super) fn new(capacity: f64, usual: f64, least_part: f64) -> Self {
         let least = (usual * ABOVE_USUAL).max(capacity * least_part);
         let allowed = least.max(capacity * FIRST_PART);
@@ -50,16 +50,16 @@ impl Control {
         self.allowed / self.senders
     }
 
-    /// None when nobody needs to wait any more, or it would help nobody.
+    /// Returns the next state, or `None` if throttling is no longer needed or would not help.
     pub(super) fn next(self, seen: Seen) -> Option<Self> {
         let is_unused = seen.hot < self.allowed * USED_PART;
-        // While it is divided, they may take less only because it is divided among too many.
+        // While the rate is divided, low usage may only mean that it is divided among too many shards.
         let unused_looks = if is_unused && self.senders <= 1.0 { self.unused_looks + 1 } else { 0 };
         let is_filled_by_others = seen.all - seen.hot > self.capacity / 2.0;
         if unused_looks >= UNUSED_LOOKS || is_filled_by_others {
             return None;
         }
-        // At first that arrives which was on its way already.
+        // The first sample includes batches that were already in flight.
         let excess = if self.is_new { 1.0 } else { (seen.hot / self.allowed).max(0.75) };
         let senders = (self.senders * excess).clamp(1.0, f64::from(seen.senders_max));
         let allowed = match (seen.is_at_ease, is_unused) {

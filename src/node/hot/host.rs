@@ -1,4 +1,4 @@
-//! Where the heat of partitions meets a shard's requests, mail, frames and figures.
+//! Connects hot partition detection to a shard's requests, cross-shard messages, frames and statistics.
 
 use core::time::Duration;
 
@@ -19,21 +19,21 @@ use super::{thousandths, whole};
 use crate::host::ShardHost;
 use crate::peer::{Kind, Peer, PeerFrame, encode};
 
-/// A partition that is not hot is told of from such a share on, in thousandths.
+/// The fraction of the shard's work, in thousandths, from which a partition is reported even if it is not hot.
 const SHARE_TOLD: u16 = 100;
-/// The log tells of a hot partition no more often.
+/// Minimum interval between two log lines about a hot partition.
 const LOGGED_EVERY: Duration = Duration::from_secs(60);
 
-/// All that one shard knows of it.
+/// The hot partition state of one shard.
 #[derive(Debug)]
 pub(crate) struct Hot {
     watch: Watch,
     pub(crate) windows: BulkWindows,
     pacing: Pacing,
     peers: Peers,
-    /// As of the last look.
+    /// The throttle rate as of the last sample.
     pace: Option<Pace>,
-    /// How many requests had waited for room by then, and for how long any had.
+    /// As of the last sample, how many requests had waited for capacity, and for how long any had.
     waits_for_room: (u64, Duration),
     logged: Option<Mono>,
     pushed_back: u64,
@@ -41,7 +41,7 @@ pub(crate) struct Hot {
 }
 
 impl Hot {
-    /// Of one of so many shards.
+    /// Creates the state for one of `shards` shards.
     pub(crate) fn new(shards: u16) -> Self {
         Self {
             watch: Watch::new(shards),
@@ -56,36 +56,36 @@ impl Hot {
         }
     }
 
-    /// The loop has worked for so long.
+    /// Records time that the event loop spent working.
     pub(crate) fn handle_work(&mut self, took: Duration) {
         self.watch.handle_work(took);
     }
 
-    /// What is told to each shard that sends batches here, with the answers: the own pace, and those of leaders elsewhere.
+    /// Returns the throttle rates sent with responses to shards that forward batches here: this shard's own, and those of remote leaders.
     pub(crate) fn paces(&self) -> Vec<Pace> {
         self.pace.into_iter().chain(self.peers.paces()).collect()
     }
 
-    /// Another shard has told so.
+    /// Applies the throttle rates that a shard has reported.
     pub(crate) fn handle_paces(&mut self, now: Mono, from: ShardId, paces: &[Pace]) {
         self.pacing.set(now, from, paces);
     }
 
-    /// Whether producers of some partition have to wait.
+    /// Whether the producers of any partition are being throttled.
     pub(crate) fn is_pushing_back(&self) -> bool {
         !self.pacing.is_idle()
     }
 }
 
 impl ShardHost {
-    /// Throttles a hot partition that shares its shard, to no less than `percent` of its unhindered rate, instead of bounding its queue.
-    /// With 100 its producers never wait for the sake of other partitions.
+    /// Throttles a hot partition that shares its shard, to no less than `percent` of its unthrottled rate, instead of bounding its queue.
+    /// With 100, its producers never wait for the sake of other partitions.
     pub fn set_hot_share(&mut self, percent: u8) {
         self.hot.watch.hot_share = Some(percent.clamp(1, 100));
     }
 }
 
-/// The store has taken the batch whose records were judged last.
+/// Records that the store has accepted the most recently validated batch.
 pub(crate) fn note_written(
     host: &mut ShardHost,
     now: Mono,
@@ -106,7 +106,7 @@ pub(crate) fn note_written(
     host.hot.watch.handle_batch(now, partition, batch, host.data.record_judge.sample(), ahead);
 }
 
-/// That batch has gone on to its leader, behind so many bytes that this has not answered yet.
+/// Records that the most recently validated batch was forwarded to its leader, behind `unanswered` unacknowledged bytes.
 pub(crate) fn note_sent_on(
     host: &mut ShardHost,
     now: Mono,
@@ -120,7 +120,7 @@ pub(crate) fn note_sent_on(
     host.hot.watch.handle_batch(now, partition, batch, host.data.record_judge.sample(), ahead);
 }
 
-/// Another node has sent a batch here. If its partition is pushed back, that node is told the pace.
+/// Handles a batch from another node: if its partition is throttled, sends that node the throttle rate.
 pub(crate) fn push_back_peer(host: &mut ShardHost, now: Mono, peer: Peer, partition: PartitionId) {
     if host.hot.pace.is_some_and(|pace| pace.holds(partition))
         && host.state.links.as_ref().is_some_and(|links| links.version(peer.node) >= PACE_VERSION)
@@ -132,19 +132,19 @@ pub(crate) fn push_back_peer(host: &mut ShardHost, now: Mono, peer: Peer, partit
 
 fn tell_pace(host: &mut ShardHost, to: Peer) {
     if let Some(links) = &mut host.state.links {
-        // One that is lost is told again at the next look, or runs out.
+        // If the message is lost, the rate is resent at the next sample, or expires.
         let _ = links.send(to, encode(Kind::PaceTold, &told(host.hot.pace), []));
     }
 }
 
-/// The leader of partitions that this shard sends on has told its pace.
+/// Handles the throttle rate from the leader of partitions that this shard forwards to.
 pub(crate) fn handle_pace_told(host: &mut ShardHost, now: Mono, from: Peer, frame: &PeerFrame<'_>) {
     let Ok(told) = frame::decode(frame.body) else { return };
     host.hot.peers.handle_told(now, from, &told);
     host.hot.handle_paces(now, host.state.identity.shard, &host.hot.paces());
 }
 
-/// A connection has sent a batch of so many bytes, and may write there. If the partition is pushed back, it is not read for a while.
+/// Charges an authorized batch of `bytes` to its connection, which is muted for a while if the partition is throttled.
 pub(crate) fn push_back(
     host: &mut ShardHost,
     now: Mono,
@@ -164,7 +164,7 @@ pub(crate) fn push_back(
     }
 }
 
-/// Looks how the shard keeps up, when it is time to.
+/// Samples the shard's load if a sample is due.
 pub(crate) fn poll_heat(host: &mut ShardHost, now: Mono) {
     let hot = &mut host.hot;
     if !hot.watch.is_due(now) {
@@ -197,7 +197,7 @@ pub(crate) fn poll_heat(host: &mut ShardHost, now: Mono) {
     log_heat(host, now);
 }
 
-/// Tells of a partition that has just become hot.
+/// Logs a partition that has just become hot.
 fn log_heat(host: &mut ShardHost, now: Mono) {
     let hot = &mut host.hot;
     if hot.logged.is_none_or(|logged| now.since(logged) >= LOGGED_EVERY)
@@ -216,14 +216,14 @@ fn log_heat(host: &mut ShardHost, now: Mono) {
     }
 }
 
-/// The partitions that take most of this shard, with their keys.
+/// Returns this shard's busiest partitions, with their keys.
 pub(crate) fn heat_here(host: &ShardHost) -> ShardHeat {
     let (now, watch) = watch_by_now(host);
     let is_pushed_back = watch.pace().is_some();
     let tell = |load: &Load| {
         let share = thousandths(load.past.work(), load.all_work);
         let a_second = |count: f64| whole(count / load.seconds);
-        // Of a partition that is sent on and keeps up, its leader tells.
+        // A forwarded partition that keeps up is reported by its leader.
         let is_busy =
             !load.is_sent_on && load.seconds > 0.0 && share >= SHARE_TOLD && a_second(load.past.records) > 0;
         let topic = host.state.catalog.topic_of(load.partition).filter(|_| is_busy || load.heat.is_some())?;
@@ -256,7 +256,7 @@ pub(crate) fn heat_counters(host: &ShardHost) -> [Counter; 3] {
     counters.map(|(name, value)| Counter { name: name.to_owned(), value })
 }
 
-/// The question may be what has woken the shard, whose last look is then long past.
+/// Returns the current time and an up-to-date copy of the watch. The query may have woken an idle shard whose last sample is old.
 fn watch_by_now(host: &ShardHost) -> (Mono, Watch) {
     let (now, mut watch) = (host.stages.event_began(), host.hot.watch.clone());
     if watch.is_due(now) {

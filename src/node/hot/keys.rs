@@ -1,26 +1,26 @@
-//! The keys that make most of a partition's work, from a few records of each batch.
+//! Finds the keys that cause most of a partition's work by sampling a few records of each batch.
 
 use ringmain_wire::native::hot::FrequentKey;
 
 use super::{BATCH_WORK, thousandths};
 
-/// Of a longer key only so much is kept.
+/// Longer keys are truncated to this prefix.
 const HEAD_BYTES: usize = 64;
-/// Records of a batch that are looked at.
+/// Maximum number of records sampled per batch.
 const SAMPLES_MAX: u32 = 4;
-/// Keys that are counted for a partition: each that has more than one such part of its work is among them.
+/// The number of keys tracked per partition. Every key with more than `1 / COUNTED_MAX` of the work is among them.
 const COUNTED_MAX: usize = 12;
-/// Keys that are told.
+/// Maximum number of keys reported.
 const TOLD_MAX: usize = 5;
-/// Rarer keys are not told: they may be there by chance.
+/// Keys with a smaller fraction of the work are not reported, because they may be tracked by chance.
 const TOLD_SHARE_MIN: f64 = 0.05;
-/// Fewer samples say nothing.
+/// The minimum number of samples for a meaningful report.
 const SAMPLES_MIN: f64 = 20.0;
 
 /// A key, or its absence.
 #[derive(Clone, Copy, Debug)]
 struct Key {
-    /// Length and checksum, by which keys are told apart.
+    /// The length and checksum that identify the key.
     mark: Option<(u32, u32)>,
     head: [u8; HEAD_BYTES],
 }
@@ -36,13 +36,13 @@ impl Key {
     }
 }
 
-/// Keys of the batch that was read last.
+/// The keys sampled from the most recently read batch.
 #[derive(Debug)]
 pub(crate) struct Sample {
-    /// Each with the bytes of its record's key and value.
+    /// Each key with the size of its record's key and value.
     keys: [(Key, usize); SAMPLES_MAX as usize],
     taken: usize,
-    /// The place of the next record that is looked at, and how far apart they are.
+    /// The index of the next record to sample; `stride` is the distance between samples.
     next: u32,
     stride: u32,
     random: u32,
@@ -55,14 +55,14 @@ impl Default for Sample {
 }
 
 impl Sample {
-    /// A batch of so many records is about to be read. Where the first sample is taken varies: keys often come in turns.
+    /// Starts sampling a batch of `records` records. The first sample's index is random, because keys often repeat in cycles.
     pub(crate) fn begin(&mut self, records: u32) {
         self.random = self.random.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
         self.stride = records.div_ceil(SAMPLES_MAX).max(1);
         (self.taken, self.next) = (0, (self.random >> 8) % self.stride);
     }
 
-    /// The record at that place has this key and value.
+    /// Offers the key and value of the record at index `place` for sampling.
     #[inline]
     pub(crate) fn offer(&mut self, place: u32, key: Option<&[u8]>, value: Option<&[u8]>) {
         if place == self.next
@@ -79,12 +79,12 @@ impl Sample {
 #[derive(Clone, Copy, Debug)]
 struct Counted {
     key: Key,
-    /// Its work, and that of the keys whose place it has taken.
+    /// The key's work plus that of the keys it has evicted.
     rank: f64,
     work: f64,
 }
 
-/// Counts keys in constant room: a new one takes the place of the rarest (Space-Saving, by Metwally, Agrawal and El Abbadi).
+/// Counts keys in constant space: a new key evicts the rarest (Space-Saving, by Metwally, Agrawal and El Abbadi).
 #[derive(Clone, Debug)]
 pub(super) struct FrequentKeys {
     counted: [Counted; COUNTED_MAX],
@@ -107,7 +107,7 @@ impl FrequentKeys {
 
     pub(super) fn add(&mut self, sample: &Sample) {
         for (key, bytes) in &sample.keys[..sample.taken] {
-            // Each stands for those that were passed over, and bears its part of what the batch costs.
+            // Each sample represents the skipped records, and bears its part of the batch's fixed cost.
             let work = f64::from(sample.stride) * *bytes as f64 + BATCH_WORK as f64 / sample.taken as f64;
             let counted = self.place_of(key);
             counted.rank += work;
@@ -132,7 +132,7 @@ impl FrequentKeys {
         rarest
     }
 
-    /// Time has passed: what was counted weighs so much of what it did.
+    /// Decays all counts by the factor `kept`.
     pub(super) fn fade(&mut self, kept: f64) {
         for counted in &mut self.counted[..self.used] {
             counted.rank *= kept;
@@ -142,7 +142,7 @@ impl FrequentKeys {
         self.samples *= kept;
     }
 
-    /// The most frequent first.
+    /// Returns the frequent keys, most frequent first.
     pub(super) fn tell(&self) -> Vec<FrequentKey> {
         if self.samples < SAMPLES_MIN {
             return Vec::new();

@@ -1,4 +1,4 @@
-//! The partitions that a shard writes most, in constant room however many it has.
+//! Tracks the partitions that a shard writes most, in constant space regardless of their number.
 
 use core::time::Duration;
 
@@ -9,27 +9,27 @@ use super::keys::{FrequentKeys, Sample};
 use super::watch::Limit;
 use super::{BATCH_WORK, work_of};
 
-/// Each partition that takes more than one such part of the work is among those that are counted.
+/// The number of partitions tracked. Every partition with more than `1 / LOADS_MAX` of the work is among them.
 const LOADS_MAX: usize = 16;
-/// What was counted so many seconds ago weighs half.
+/// The half-lives of the decaying counts, in seconds.
 const RATES_HALF_LIFE: f64 = 1.0;
 const KEYS_HALF_LIFE: f64 = 3.0;
 const USUAL_HALF_LIFE: f64 = 60.0;
-/// What has lasted for fewer seconds is not quite usual yet.
+/// A rate observed for fewer seconds than this counts only partially as the usual rate.
 const USUAL_AFTER: f64 = 10.0;
-/// A partition that was not written for so long is forgotten.
+/// A partition that has not been written for this long is no longer tracked.
 const REMEMBERED_FOR: Duration = Duration::from_secs(10);
 
-/// What is counted of one.
+/// The properties of a batch that are counted.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Batch {
     pub(super) records: u32,
     pub(super) bytes: usize,
-    /// To another node, which leads its partition.
+    /// The batch was forwarded to another node, which leads its partition.
     pub(super) is_sent_on: bool,
 }
 
-/// What was written.
+/// Counts of written data.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Counts {
     pub(super) records: f64,
@@ -43,43 +43,43 @@ impl Counts {
     }
 }
 
-/// One partition.
+/// The write load of one partition.
 #[derive(Clone, Debug)]
 pub(super) struct Load {
     pub(super) partition: PartitionId,
-    /// Its work, and that of the partitions whose place it has taken.
+    /// The partition's work plus that of the partitions it has evicted.
     rank: f64,
-    /// Since the last look.
+    /// The counts since the last sample.
     pub(super) fresh: Counts,
-    /// Of those batches, so many have found a queue.
+    /// How many of those batches found a queue ahead of them.
     pub(super) behind: u64,
-    /// Before that, fading; as do the seconds in which it was counted.
+    /// The decayed counts of earlier samples; `seconds` is the equally decayed time that they cover.
     pub(super) past: Counts,
     pub(super) seconds: f64,
     /// The work of the whole shard in those seconds.
     pub(super) all_work: f64,
-    /// Its work while there was no suspicion, and those seconds, fading slowly.
+    /// The partition's work while it was not suspected, and the seconds covered. Both decay slowly.
     calm: (f64, f64),
     pub(super) keys: FrequentKeys,
     pub(super) written: Mono,
-    /// Rises with each look that finds it the reason why its shard does not keep up, and falls with each other one.
+    /// Rises with each sample in which this partition is why its shard falls behind, and falls with every other sample.
     pub(super) suspicion: u8,
-    /// There was no suspicion when it was written last.
+    /// The partition was not suspected when it was last written.
     pub(super) is_bystander: bool,
-    /// Its last batch went on to another node, which leads it.
+    /// Its last batch was forwarded to another node, which leads it.
     pub(super) is_sent_on: bool,
-    /// Since when it is hot, and what does not keep up.
+    /// If the partition is hot: since when, and which resource is saturated.
     pub(super) heat: Option<(Mono, Limit)>,
 }
 
 impl Load {
-    /// The work a second that its shard used to keep up with.
+    /// Returns the partition's usual work per second, with which its shard kept up.
     pub(super) fn usual(&self) -> f64 {
         self.calm.0 / self.calm.1.max(USUAL_AFTER)
     }
 }
 
-/// Counted as keys are: a partition that is not among them takes the place of the one with least work.
+/// The tracked partitions. As with keys, a new partition evicts the one with the least work.
 #[derive(Clone, Debug)]
 pub(super) struct Loads(pub(super) Vec<Load>);
 
@@ -90,7 +90,7 @@ impl Default for Loads {
 }
 
 impl Loads {
-    /// A batch was taken, which has found a queue or not.
+    /// Counts an accepted batch; `is_behind` says whether it found a queue ahead of it.
     pub(super) fn add(
         &mut self,
         now: Mono,
@@ -108,7 +108,7 @@ impl Loads {
         load.behind += u64::from(is_behind);
         load.written = now;
         if core::mem::replace(&mut load.is_sent_on, is_sent_on) != is_sent_on {
-            // It has another leader, and is judged anew.
+            // The partition has a new leader, so it is evaluated from scratch.
             (load.heat, load.suspicion) = (None, 0);
         }
     }
@@ -144,7 +144,7 @@ impl Loads {
         least
     }
 
-    /// A look is over, at so many seconds in which the shard did so much work.
+    /// Ends a sampling interval of `seconds` in which the shard did `work`, and decays the counts.
     pub(super) fn fade(&mut self, now: Mono, seconds: f64, work: f64) {
         let kept = 0.5_f64.powf(seconds / RATES_HALF_LIFE);
         let keys_kept = 0.5_f64.powf(seconds / KEYS_HALF_LIFE);

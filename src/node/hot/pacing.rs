@@ -1,7 +1,7 @@
-//! Holds the connections of one shard to the paces that the leaders of hot partitions have set.
+//! Enforces, on one shard's connections, the throttle rates set by the leaders of hot partitions.
 //!
-//! As with quotas, a request is served first, and its connection then waits for all that the producers of that partition owe. So they take
-//! turns, evenly spread in time.
+//! As with quotas, a request is served first, and its connection then waits for the combined debt of the partition's producers. They
+//! therefore alternate, evenly spread in time.
 
 use core::time::Duration;
 
@@ -11,23 +11,23 @@ use ringmain_wire::ids::{PartitionId, ShardId};
 use super::work_of;
 use crate::peer::Peer;
 
-/// Partitions of one shard that are hot at a time.
+/// Maximum number of hot partitions per shard.
 pub(super) const HOT_MAX: usize = 2;
-/// A connection waits each time that it has sent so much work: small requests are cheaper some at a time. Where there are too many
-/// connections for that, it waits after each request.
+/// A connection waits each time it has sent this much work, because small requests are cheaper in bursts. If there are too many connections
+/// for that, it waits after each request.
 const TURN_WORK: u64 = 64 << 10;
-/// No connection waits longer at a time: it may carry heartbeats, and its client gives up on requests.
+/// The longest single wait: the connection may carry heartbeats, and the client's requests time out.
 const WAIT_MAX: Duration = Duration::from_secs(2);
-/// A pace that is not told again holds for so long.
+/// A throttle rate expires after this time unless it is renewed.
 pub(super) const HOLDS_FOR: Duration = Duration::from_secs(5);
 
-/// What a shard may let through for the hot partitions of another one, or its own.
+/// The rate that a shard may admit for the hot partitions of one shard, which may be itself.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Pace {
     pub(super) partitions: [Option<PartitionId>; HOT_MAX],
-    /// For all of them together.
+    /// The rate for all of these partitions together.
     pub(super) work_per_second: f64,
-    /// The shard of another node that has set it; none if the shard that tells it has.
+    /// The shard of another node that set the rate; `None` if the reporting shard set it.
     pub(super) set_by: Option<Peer>,
 }
 
@@ -42,12 +42,12 @@ struct Lane {
     owner: ShardId,
     pace: Pace,
     told: Mono,
-    /// When all that was let through is paid for.
+    /// When the debt for all admitted work is paid off.
     free_at: Mono,
 }
 
 impl Lane {
-    /// Gives how long it takes until so much more is paid for.
+    /// Charges `work` and returns the time until the debt is paid off.
     fn charge(&mut self, now: Mono, work: u64) -> Duration {
         let cost = Duration::try_from_secs_f64(work as f64 / self.pace.work_per_second).unwrap_or(WAIT_MAX);
         let owed = (self.free_at.since(now) + cost.min(WAIT_MAX)).min(WAIT_MAX);
@@ -56,20 +56,20 @@ impl Lane {
     }
 }
 
-/// One shard's.
+/// The throttle rates that one shard enforces.
 #[derive(Debug, Default)]
 pub(super) struct Pacing {
-    /// One for each pace.
+    /// One for each throttle rate.
     lanes: Vec<Lane>,
 }
 
 impl Pacing {
-    /// Whether nobody is pushed back.
+    /// Whether no partition is throttled.
     pub(super) fn is_idle(&self) -> bool {
         self.lanes.is_empty()
     }
 
-    /// Those are the paces for the partitions of `owner` now.
+    /// Replaces the throttle rates for the partitions of `owner`.
     pub(super) fn set(&mut self, now: Mono, owner: ShardId, paces: &[Pace]) {
         let goes_on = |lane: &Lane| paces.iter().any(|pace| pace.set_by == lane.pace.set_by);
         self.lanes.retain(|lane| lane.owner != owner || goes_on(lane));
@@ -81,7 +81,7 @@ impl Pacing {
         }
     }
 
-    /// A batch is let through, of a connection that has sent `sent` work since it waited last. Gives how long it waits now.
+    /// Charges an admitted batch to a connection that has sent `sent` work since its last wait. Returns how long it must wait now.
     pub(super) fn charge(
         &mut self,
         now: Mono,
@@ -91,7 +91,7 @@ impl Pacing {
     ) -> Duration {
         self.lanes.retain(|lane| now.since(lane.told) < HOLDS_FOR);
         let work = work_of(bytes);
-        // Both its leader and the shard that sends it there may have set a pace.
+        // Both the leader and the forwarding shard may have set a rate.
         let lanes = self.lanes.iter_mut().filter(|lane| lane.pace.holds(partition));
         let Some(owed) = lanes.map(|lane| lane.charge(now, work)).max() else { return Duration::ZERO };
         *sent += work;

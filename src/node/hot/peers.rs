@@ -1,5 +1,5 @@
-//! Paces between nodes. A leader tells its pace to the shards of other nodes that send it batches for a hot partition; their producers
-//! then wait as its own do.
+//! Exchanges throttle rates between nodes. A leader sends its rate to the shards of other nodes that forward batches for a hot partition;
+//! their producers then wait like its own.
 
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{NodeId, PartitionId};
@@ -9,17 +9,17 @@ use super::pacing::{HOLDS_FOR, Pace};
 use super::whole;
 use crate::peer::Peer;
 
-/// What one shard knows of that.
+/// One shard's state for exchanging throttle rates with other nodes.
 #[derive(Debug, Default)]
 pub(super) struct Peers {
-    /// Who has sent batches here while their partition was pushed back, and when last. In the order of nodes.
+    /// The peers that forwarded batches for a throttled partition, and when they last did. Ordered by node.
     senders: Vec<(Peer, Mono)>,
-    /// What leaders have told, and when.
+    /// The rates received from leaders, with the time of receipt.
     paces: Vec<(Pace, Mono)>,
 }
 
 impl Peers {
-    /// Gives whether it is new, and does not know the pace yet.
+    /// Records a forwarding peer. Returns whether it is new and so does not know the rate yet.
     pub(super) fn handle_sender(&mut self, now: Mono, peer: Peer) -> bool {
         let place = self.senders.binary_search_by_key(&peer, |&(sender, _)| sender);
         match place {
@@ -29,14 +29,14 @@ impl Peers {
         place.is_err()
     }
 
-    /// Who is to be told the pace. If that is over they are told so, and forgotten.
+    /// Returns the peers to send the rate to. If throttling `is_over`, they are returned one last time and forgotten.
     pub(super) fn poll_senders(&mut self, is_over: bool) -> Vec<Peer> {
         let senders = self.senders.iter().map(|&(peer, _)| peer).collect();
         self.senders.retain(|_| !is_over);
         senders
     }
 
-    /// The nodes of those, each once.
+    /// Returns the distinct nodes of the forwarding peers.
     pub(super) fn sending_nodes(&self) -> impl Iterator<Item = NodeId> {
         self.senders.chunk_by(|one, other| one.0.node == other.0.node).map(|of_node| of_node[0].0.node)
     }
@@ -50,19 +50,19 @@ impl Peers {
         }
     }
 
-    /// Those that other nodes have set.
+    /// Returns the rates that other nodes have set.
     pub(super) fn paces(&self) -> impl Iterator<Item = Pace> {
         self.paces.iter().map(|&(pace, _)| pace)
     }
 
-    /// Forgets who has fallen silent.
+    /// Removes the senders and rates that have expired.
     pub(super) fn forget_old(&mut self, now: Mono) {
         self.senders.retain(|&(_, sent)| now.since(sent) < HOLDS_FOR);
         self.paces.retain(|&(_, told)| now.since(told) < HOLDS_FOR);
     }
 }
 
-/// A pace, or that there is none, as another node is told.
+/// Builds the message that reports a throttle rate, or its absence, to another node.
 pub(super) fn told(pace: Option<Pace>) -> PaceTold {
     let partitions: Vec<PartitionId> = pace.iter().flat_map(|pace| pace.partitions).flatten().collect();
     PaceTold { partitions, work_per_second: pace.map_or(0, |pace| whole(pace.work_per_second)) }

@@ -1,7 +1,7 @@
-//! Whether a shard keeps up with what it is written, and which partition is the reason if it does not.
+//! Detects whether a shard keeps up with its writes, and which partition is the cause if it does not.
 //!
-//! It is judged by what needs no yardstick: a loop that does not sleep, and queues that stand. No timer is set for a look: a shard that
-//! has nothing to do stays asleep.
+//! It uses signals that need no calibration: an event loop that never sleeps, and standing queues. Sampling sets no timer, so an idle shard
+//! stays asleep.
 
 use core::time::Duration;
 
@@ -14,51 +14,52 @@ use super::loads::{Batch, Load, Loads};
 use super::pacing::{HOT_MAX, Pace};
 use super::work_of;
 
-/// Between two looks.
+/// The sampling interval.
 pub(super) const LOOKED_EVERY: Duration = Duration::from_millis(250);
-/// So many looks make a partition hot, and twice as many cool it down.
+/// This many suspicious samples make a partition hot, and twice as many others cool it down.
 const SUSPICION_HOT: u8 = 4;
 const SUSPICION_MAX: u8 = 2 * SUSPICION_HOT;
 
-/// A loop that works for such a part of the time does not keep up. Nor does one that works for the second part while hardly a batch
-/// finds the shard at ease: it has to wait for its disk in between.
+/// An event loop with a utilization of `BUSY` is overloaded. So is one at `BUSY_IN_QUEUE` if nearly every batch finds a queue, since it
+/// waits for its disk in between.
 const BUSY: f64 = 0.95;
 const BUSY_IN_QUEUE: f64 = 0.6;
-/// It is at ease while it works no more than so much above what it did before the rush, and never beyond the second part.
+/// The loop is uncongested while its utilization is at most this much above its level before the spike, and below `BUSY_AT_EASE_MAX`.
 const BUSY_MORE_AT_EASE: f64 = 0.25;
 const BUSY_AT_EASE_MAX: f64 = 0.8;
-/// What most batches find ahead of them on a shard that does not keep up; and few, on one that is at ease.
+/// The backlog that most batches find on an overloaded shard, and the one that few find on an uncongested shard.
 const BACKLOG: Backlog = Backlog { unwritten: 2 << 20, uncommitted: 4 << 20 };
 const BACKLOG_AT_EASE: Backlog = Backlog { unwritten: 64 << 10, uncommitted: 256 << 10 };
 
-/// Few are such a part, and so many times the part of the others' batches that found as much before the rush.
+/// "Few" is this fraction, plus `BEHIND_OF_USUAL` times the fraction of other partitions' batches that found such a backlog before the
+/// spike.
 const BEHIND_AT_EASE: f64 = 0.01;
 const BEHIND_OF_USUAL: f64 = 1.5;
 
-/// Less work a second is never why a shard does not keep up: 16 MiB, or 4,000 small batches.
+/// Less work per second never counts as the cause of an overload: 16 MiB, or 4,000 small batches.
 const WORK_MIN: f64 = (16 << 20) as f64;
-/// One or two partitions are the reason if they make such a part of the work together, and more than a third each.
+/// One or two partitions are the cause if together they make this fraction of the work, and each more than a third.
 const SHARE_HOT: f64 = 0.8;
-/// One that is pushed back stays hot while it makes such a part.
+/// A throttled partition stays hot while it makes this fraction of the work.
 const SHARE_PUSHED_BACK: f64 = 0.125;
 
-/// What does not keep up.
+/// The saturated resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Limit {
     Processor,
     Disk,
     Copies,
-    /// The processor, of a shard that sends the batches on to their leader.
+    /// The processor of a shard that forwards the batches to their leader.
     Forwarding,
 }
 
 impl Limit {
-    /// What is sent on takes only the processor.
+    /// Whether the limit applies to forwarded batches too, which only use the processor.
     const fn is_of_all(self) -> bool {
         matches!(self, Self::Processor | Self::Forwarding)
     }
 
-    /// Whether a partition adds to it, and waits for it.
+    /// Whether a partition contributes to this limit and is delayed by it.
     const fn concerns(self, load: &Load) -> bool {
         self.is_of_all() || !load.is_sent_on
     }
@@ -73,63 +74,64 @@ impl Limit {
     }
 }
 
-/// Bytes that a batch finds ahead of it.
+/// The bytes queued ahead of a batch.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Backlog {
-    /// On their way to the disk.
+    /// Bytes not yet written to the disk.
     pub(super) unwritten: u64,
-    /// Those of its own partition that wait for a majority. For one that is sent on, all that wait for an answer of the same shard.
+    /// Bytes of the batch's own partition that wait for a majority. For a forwarded batch, all bytes that wait for a response from the same
+    /// shard.
     pub(super) uncommitted: u64,
 }
 
-/// What has happened since the last look.
+/// The measurements since the last sample.
 #[derive(Clone, Copy, Debug, Default)]
 struct Span {
     busy: Duration,
     work: u64,
-    /// The part of it that was not sent on.
+    /// The part of `work` that was not forwarded.
     led: u64,
-    /// Of that, what found more ahead of it than [`BACKLOG`]; and of all, more than [`BACKLOG_AT_EASE`].
+    /// The `led` work that found more than [`BACKLOG`] ahead of it; `behind_any` is all work that found more than [`BACKLOG_AT_EASE`].
     behind_disk: u64,
     behind_copies: u64,
     behind_any: u64,
-    /// All batches, and those that found more than the latter.
+    /// The number of batches, and of those counted in `behind_any`.
     batches: u64,
     batches_behind: u64,
-    /// Producers had to wait for room in memory or log.
+    /// Producers had to wait for capacity in memory or in the log.
     lacked_room: bool,
-    /// The sum of what the batches led here found ahead of them.
+    /// The sum of the backlogs that the batches of locally led partitions found.
     ahead: Backlog,
 }
 
 impl Span {
-    /// The work of the partitions that a limit concerns.
+    /// Returns the work of the partitions that a limit applies to.
     const fn work_at(&self, limit: Limit) -> f64 {
         (if limit.is_of_all() { self.work } else { self.led }) as f64
     }
 }
 
-/// One shard's.
+/// The overload detector of one shard.
 #[derive(Clone, Debug)]
 pub(super) struct Watch {
     pub(super) loads: Loads,
-    /// The percentage of their unhindered rate to which hot partitions may be throttled. With none or 100 they are not.
+    /// The percentage of their unthrottled rate to which hot partitions may be throttled. With `None` or 100 they are not throttled.
     pub(super) hot_share: Option<u8>,
-    /// How busy the loop was of late while there was no suspicion.
+    /// The recent utilization of the event loop while no partition was suspected.
     usual_busy: f64,
-    /// What [`Self::others_behind`] was then.
+    /// The recent value of [`Self::others_behind`] while no partition was suspected.
     usual_behind: f64,
-    /// How many shards the producers of a hot partition may have come to: those of this node, and of nodes that send its batches on.
+    /// The number of shards that a hot partition's producers may be connected to: those of this node and of the forwarding nodes.
     pub(super) senders_max: u32,
     looked: Mono,
     span: Span,
-    /// The most work a second that suspected partitions got done.
+    /// The highest work per second that the suspected partitions reached.
     capacity: f64,
     control: Option<Control>,
 }
 
 impl Watch {
-    /// Of one of so many shards.
+    /// Creates the detector for one of `shards` shards.
     pub(super) fn new(shards: u16) -> Self {
         let (loads, span) = (Loads::default(), Span::default());
         Self {
@@ -145,17 +147,17 @@ impl Watch {
         }
     }
 
-    /// The loop has worked for so long.
+    /// Records time that the event loop spent working.
     pub(super) fn handle_work(&mut self, took: Duration) {
         self.span.busy += took;
     }
 
-    /// A producer waits for room.
+    /// Records that a producer had to wait for capacity.
     pub(super) fn handle_no_room(&mut self) {
         self.span.lacked_room = true;
     }
 
-    /// A batch was taken.
+    /// Records an accepted batch.
     pub(super) fn handle_batch(
         &mut self,
         now: Mono,
@@ -169,7 +171,7 @@ impl Watch {
             |limit: Backlog| (ahead.unwritten > limit.unwritten, ahead.uncommitted > limit.uncommitted);
         let (disk, copies) = above(BACKLOG);
         span.work += work;
-        // Whether a leader elsewhere keeps up is for it to say: much may be on its way merely because that is long.
+        // Only a remote leader can tell whether it keeps up: much may be in flight merely because the latency is high.
         if !batch.is_sent_on {
             span.led += work;
             span.ahead.unwritten += ahead.unwritten;
@@ -184,7 +186,7 @@ impl Watch {
         self.loads.add(now, partition, batch, sample, is_behind);
     }
 
-    /// The work of the partitions led here since the last look, and the seconds since then.
+    /// Returns the work of locally led partitions since the last sample, and the seconds since then.
     pub(super) fn led_work(&self, now: Mono) -> (f64, f64) {
         (self.span.led as f64, now.since(self.looked).as_secs_f64())
     }
@@ -193,7 +195,7 @@ impl Watch {
         now.since(self.looked) >= LOOKED_EVERY
     }
 
-    /// Judges what has happened since the last look.
+    /// Takes a sample: evaluates the measurements since the last one.
     pub(super) fn look(&mut self, now: Mono) {
         let since = now.since(core::mem::replace(&mut self.looked, now));
         let (span, seconds) = (core::mem::take(&mut self.span), since.as_secs_f64());
@@ -210,14 +212,14 @@ impl Watch {
         let is_heavy = |load: &Load, limit: Limit| {
             limit.concerns(load) && load.fresh.work() > (span.work_at(limit) / 3.0).max(WORK_MIN * seconds)
         };
-        // The first that is reached because of one or two partitions, and their work.
+        // The first limit that is reached because of one or two partitions, and their work.
         let reached = limits.into_iter().filter(|&(_, is_reached)| is_reached).find_map(|(limit, _)| {
             let heavy = self.loads.0.iter().filter(|load| is_heavy(load, limit));
             let heavy: f64 = heavy.map(|load| load.fresh.work()).sum();
             (heavy > 0.0 && heavy >= SHARE_HOT * span.work_at(limit)).then_some((limit, heavy))
         });
         let limit = reached.map(|(limit, _)| limit);
-        // A shard that has slept has missed looks.
+        // A shard that was asleep has missed samples.
         let looks = u8::try_from(since.as_millis() / LOOKED_EVERY.as_millis()).unwrap_or(u8::MAX);
         let mut hot = self.hot().count();
         for load in &mut self.loads.0 {
@@ -260,8 +262,8 @@ impl Watch {
         self.steer(seen, limit.is_some());
     }
 
-    /// The part of their batches that found a queue, of partitions that neither are hot nor make a third of the work; none if they had no
-    /// batch. Large batches that keep to a pace never find each other, so only this tells how much they are in the way.
+    /// Returns the fraction of batches that found a queue, among partitions that are neither hot nor make a third of the work; `None` if
+    /// they had no batch. Large throttled batches never queue behind each other, so only this shows how much they delay others.
     fn others_behind(&self, span: &Span) -> Option<f64> {
         let is_large = |load: &&Load| load.heat.is_some() || load.fresh.work() > span.work as f64 / 3.0;
         let large = || self.loads.0.iter().filter(is_large);
@@ -270,7 +272,7 @@ impl Watch {
         (batches > 0.0).then(|| behind as f64 / batches)
     }
 
-    /// Begins to push back, goes on with it, or ends it. With nobody else on its shard a hot partition has all of it.
+    /// Starts, continues or ends throttling. A hot partition that is alone on its shard is not throttled.
     fn steer(&mut self, seen: Seen, is_overloaded: bool) {
         let suffers = |load: &Load| self.limits().any(|limit| limit.concerns(load));
         let has_bystanders =
@@ -290,12 +292,12 @@ impl Watch {
         self.loads.0.iter().filter(|load| load.heat.is_some())
     }
 
-    /// Those that hot partitions have reached.
+    /// Returns the limits that hot partitions have reached.
     fn limits(&self) -> impl Iterator<Item = Limit> {
         self.loads.0.iter().filter_map(|load| Some(load.heat?.1))
     }
 
-    /// What each shard may let through for the hot partitions of this one, while they are pushed back.
+    /// Returns the rate that each shard may admit for this shard's hot partitions, while they are throttled.
     pub(super) fn pace(&self) -> Option<Pace> {
         let work_per_second = self.control?.for_each_shard();
         let mut hot = self.hot().map(|load| load.partition);

@@ -1,4 +1,4 @@
-//! DescribeAcls, CreateAcls and DeleteAcls: permissions, as `kafka-acls` has them.
+//! DescribeAcls, CreateAcls and DeleteAcls: manage ACLs, as used by `kafka-acls`.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,32 +30,32 @@ use crate::host::components::ShardState;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-/// Kafka's number for anything, in filters.
+/// Kafka's code for a filter field that matches anything.
 const ANYTHING: i8 = 1;
-/// And those for how a name is meant,
+/// Kafka's pattern types: `MATCH`, `LITERAL` and `PREFIXED`.
 const MATCHING: i8 = 2;
 const WHOLE: i8 = 3;
 const BEGINNING: i8 = 4;
-/// and for bans and permissions.
+/// Kafka's permission types.
 const DENY: i8 = 2;
 const ALLOW: i8 = 3;
 
-/// Permissions that are looked at before anything else happens, and how many of them take a step.
+/// The number of ACLs scanned without yielding, and the number scanned per step.
 const LOOKED_AT_ONCE: usize = 128;
 const LOOKED_A_STEP: usize = 8;
-/// Permissions that are told in the time of a step.
+/// The number of ACLs encoded per step.
 const TOLD_A_STEP: usize = 4;
 
-/// Looks at permissions that the filters of one request may take together: as many as ten filters for each of all there can be.
+/// Maximum number of ACL comparisons for all filters of one request: enough for ten filters over the maximum number of ACLs.
 const LOOKS_MAX: usize = 1_000_000;
-/// Permissions that one request deletes.
+/// Maximum number of ACLs that one request deletes.
 const DELETED_MAX: usize = 10_000;
 
-/// Permissions that are being made, in the order of the request: each with what was found wrong before anybody was asked.
+/// The ACLs being created, in request order, each with its error if it was rejected before reaching the controller.
 #[derive(Debug)]
 pub(super) struct Creating(Vec<Option<Refused>>);
 
-/// What is being deleted for each filter.
+/// The ACLs being deleted for each filter.
 #[derive(Debug)]
 pub(super) struct Deleting(Vec<Result<Vec<Acl>, Refused>>);
 
@@ -129,7 +129,7 @@ pub(super) fn kafka_delete_acls(
     let find =
         |filter| if is_off { Err(no_security()) } else { acls_to_delete(&host.state, filter, &mut left) };
     let deleting = Deleting(request.filters.iter().map(find).collect());
-    // Several filters may mean the same one.
+    // Several filters may match the same ACL.
     let remove: BTreeSet<&Acl> = deleting.0.iter().flatten().flatten().collect();
     let remove: Vec<Acl> = remove.into_iter().cloned().collect();
     let commands = remove.chunks(CHANGED_MAX);
@@ -161,10 +161,10 @@ fn acls_to_delete(
     Ok(found)
 }
 
-/// What the filters of one request may still take.
+/// The remaining budget for the filters of one request.
 struct Left {
     looks: usize,
-    /// What one that is not exact takes.
+    /// The cost of a filter that is not exact.
     a_look: usize,
     deletions: usize,
 }
@@ -173,7 +173,7 @@ fn no_security() -> Refused {
     Refused::new(KafkaError::SecurityDisabled, "No Authorizer is configured.")
 }
 
-/// Who may not change permissions hears so of each that it wants to make.
+/// Responds to an unauthorized CreateAcls request with an error for each ACL.
 pub(super) fn refuse_creations(host: &mut ShardHost, asked: &Asked<'_>) -> Result<Flow, Closing> {
     let request: CreateAclsRequest<'_> = asked.decode()?;
     let refused = request.creations.iter().map(|_| Some(Refused::denied(Kind::Cluster)));
@@ -181,7 +181,7 @@ pub(super) fn refuse_creations(host: &mut ShardHost, asked: &Asked<'_>) -> Resul
     Ok(respond(&mut host.clients, asked, &creating.response(&[])))
 }
 
-/// The same where it wants to delete some.
+/// Responds to an unauthorized DeleteAcls request with an error for each filter.
 pub(super) fn refuse_deletions(host: &mut ShardHost, asked: &Asked<'_>) -> Result<Flow, Closing> {
     let request: DeleteAclsRequest<'_> = asked.decode()?;
     let refused = request.filters.iter().map(|_| Err(Refused::denied(Kind::Cluster)));
@@ -216,7 +216,7 @@ impl Deleting {
     }
 }
 
-/// What became of what a filter means.
+/// Builds the result for the ACLs that a filter matched.
 fn deleted<'a>(found: &'a Result<Vec<Acl>, Refused>, failed: Option<&Refused>) -> DeleteAclsFilterResult<'a> {
     let (acls, refused) = match found {
         Ok(acls) => (&acls[..], failed.filter(|_| !acls.is_empty())),
@@ -256,7 +256,7 @@ const fn permission_type(is_allowed: bool) -> i8 {
     if is_allowed { ALLOW } else { DENY }
 }
 
-/// What a filter means. Kafka knows no filter for what it has no number for.
+/// Parses a filter. As in Kafka, unknown codes are rejected.
 fn read_filter(filter: &DeleteAclsFilter<'_>) -> Result<AclFilter, Refused> {
     let unknown = |what: &str| Refused::new(KafkaError::InvalidRequest, format!("Unknown {what}."));
     let kind = filter.resource_type_filter;
@@ -286,7 +286,7 @@ fn read_filter(filter: &DeleteAclsFilter<'_>) -> Result<AclFilter, Refused> {
     })
 }
 
-/// What a number in a filter stands for, if that is known; the inner one is none for anything.
+/// Interprets a code in a filter: `None` if it is unknown, `Some(None)` if it matches anything.
 #[expect(clippy::option_option, reason = "the outer one says whether there is such a number")]
 fn any_or<T>(number: i8, known: Option<T>) -> Option<Option<T>> {
     if number == ANYTHING { Some(None) } else { known.map(Some) }
@@ -300,7 +300,7 @@ fn read_permission(number: i8) -> Option<bool> {
     }
 }
 
-/// A permission that a client wants to make; in Kafka's words where it cannot be.
+/// Parses an ACL to be created. Errors use Kafka's wording.
 fn read_creation(creation: &AclCreation<'_>) -> Result<Acl, Refused> {
     let refuse = |message: String| Refused::new(KafkaError::InvalidRequest, message);
     let invalid = |what: &str, number: i8| {
@@ -347,14 +347,14 @@ fn read_creation(creation: &AclCreation<'_>) -> Result<Acl, Refused> {
     Ok(acl)
 }
 
-/// Permissions for one thing that are told in one piece.
+/// Maximum number of ACLs of one resource that are encoded in one chunk.
 const TOLD_AT_ONCE: usize = 1_000;
 
-/// What is left to be told of permissions: first all are looked at, then those that are meant are told by what they are for.
+/// The state of a DescribeAcls response: first all ACLs are scanned, then the matching ones are encoded by resource.
 #[derive(Debug)]
 struct Told {
     filter: AclFilter,
-    /// The last one that was looked at.
+    /// The last ACL that was scanned.
     last: Option<Acl>,
     has_looked: bool,
     found: BTreeMap<(Kind, String, bool), Vec<Acl>>,

@@ -1,4 +1,4 @@
-//! AddOffsetsToTxn: a group belongs to a transaction before that commits offsets for it, in the older protocol.
+//! AddOffsetsToTxn: in the older transaction protocol, adds a group to a transaction before it commits offsets for that group.
 
 use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::ErrorCode as KafkaError;

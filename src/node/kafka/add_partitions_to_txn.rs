@@ -1,4 +1,4 @@
-//! AddPartitionsToTxn: partitions belong to a transaction before it writes to them, in the older protocol.
+//! AddPartitionsToTxn: in the older transaction protocol, adds partitions to a transaction before it writes to them.
 
 use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
@@ -63,7 +63,7 @@ pub(super) fn kafka_add_partitions_to_txn(
 }
 
 impl Topics {
-    /// `code` is said of all that are not refused.
+    /// Builds the response, with `code` for every partition that was not rejected.
     pub(super) fn added(&self, code: KafkaError) -> AddPartitionsToTxnResponse<'_> {
         let partition = |_: &Topic, partition_index, result: Result<KafkaError, PartRefused>| {
             AddPartitionsToTxnPartitionResult {

@@ -1,4 +1,4 @@
-//! AlterClientQuotas: quotas, as `kafka-configs --alter` changes them. Each entity is decided on by itself.
+//! AlterClientQuotas: changes quotas, as used by `kafka-configs --alter`. Each entity is decided separately.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -19,11 +19,11 @@ use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-/// Entities as their client has named them, each with what was found wrong before anybody was asked.
+/// The entities as the client named them, each with its error if it was rejected before reaching the controller.
 #[derive(Debug)]
 pub(super) struct Changing(Vec<(Vec<AlteredEntity<'static>>, Option<Refused>)>);
 
-/// Who may not change quotas hears so of each.
+/// Responds to an unauthorized request with an error for each entity.
 pub(super) fn refuse(host: &mut ShardHost, asked: &Asked<'_>) -> Result<Flow, Closing> {
     let request: AlterClientQuotasRequest<'_> = asked.decode()?;
     let refused = request.entries.iter().map(|entry| (named(entry), Some(Refused::denied(Kind::Cluster))));
@@ -57,7 +57,7 @@ pub(super) fn kafka_alter_quotas(
 }
 
 impl Changing {
-    /// There are no decisions for who only validates.
+    /// Builds the response. A validate-only request has no decisions.
     pub(super) fn response(&self, decisions: Vec<Decision>) -> AlterClientQuotasResponse<'_> {
         let mut decisions = decisions.into_iter();
         let entry = |(entity, refused): &(Vec<AlteredEntity<'static>>, Option<Refused>)| {

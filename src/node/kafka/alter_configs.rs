@@ -1,4 +1,4 @@
-//! AlterConfigs: all settings of a topic at once. What the request does not name goes back to its default.
+//! AlterConfigs: replaces all settings of a topic. Settings that the request does not name revert to their defaults.
 
 use ringmain_access::permissions::Resource;
 use ringmain_metadata::controller::Decision;

@@ -1,4 +1,4 @@
-//! AlterPartitionReassignments: partitions are sent to other brokers, or their moves are taken back.
+//! AlterPartitionReassignments: moves partitions to other brokers, or cancels their moves.
 
 use std::borrow::Cow;
 
@@ -23,7 +23,7 @@ use crate::host::components::ShardState;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-/// The partitions of a request, with why they are not moved.
+/// The partitions of a request, each with the reason why it is not moved, if any.
 #[derive(Debug)]
 pub(super) struct Reassigning {
     allows_factor_change: bool,
@@ -124,7 +124,7 @@ impl Reassigning {
         };
         let refusals = || decisions.iter().filter_map(|decision| decision.as_ref().err());
         if let Some(refusal) = refusals().find(|refusal| refusal.reason != Reason::InvalidRequest) {
-            // Clients ask again only where that is said of the whole request, and asking twice does no harm.
+            // Clients retry only on a request-level error, and repeating the request is harmless.
             response.error_code = code_of_decision(refusal.reason);
             response.error_message = Some(refusal.message.clone().into());
             return response;

@@ -1,4 +1,4 @@
-//! AlterReplicaLogDirs: a broker has one directory. Plans that `kafka-reassign-partitions` prints for going back name it.
+//! AlterReplicaLogDirs: accepts only the broker's single directory, which the rollback plans of `kafka-reassign-partitions` name.
 
 use ringmain_shard::effect::Effects;
 use ringmain_wire::ids::{PartitionId, PartitionIndex};
@@ -14,7 +14,7 @@ use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-/// Who may not do that hears so of each partition.
+/// Responds to an unauthorized request with an error for each partition.
 pub(super) fn refuse(host: &mut ShardHost, asked: &Asked<'_>) -> Result<Flow, Closing> {
     let request: AlterReplicaLogDirsRequest<'_> = asked.decode()?;
     Ok(respond(
@@ -45,7 +45,7 @@ pub(super) fn kafka_alter_replica_log_dirs(
         } else if id.is_some_and(is_here) {
             KafkaError::None
         } else {
-            // The tool asks again: the copy may be about to come.
+            // The tool retries on this error: the replica may be about to be created.
             KafkaError::ReplicaNotAvailable
         }
     });

@@ -1,4 +1,4 @@
-//! ApiVersions: what this broker serves. The first request of nearly every client.
+//! ApiVersions: reports the APIs that this broker supports. It is the first request of nearly every client.
 
 use ringmain_access::login::Demand;
 use ringmain_shard::effect::Effects;
@@ -17,24 +17,24 @@ use crate::host::components::{Clients, ShardState};
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-/// Kafka's name for the versions that a cluster writes its metadata in. Tools tell the broker's version by it.
+/// Kafka's feature for the metadata format version. Tools derive the broker's version from it.
 const METADATA_VERSION: &str = "metadata.version";
-/// The oldest that clients of Kafka 4 know.
+/// The oldest metadata version that Kafka 4 clients know.
 const METADATA_VERSION_MIN: i16 = 7;
-/// That of Kafka 4.1, whose APIs are served.
+/// The metadata version of Kafka 4.1, whose APIs are served.
 const METADATA_VERSION_MAX: i16 = 27;
 
-/// Kafka's name for what kinds of groups a cluster has,
+/// Kafka's feature for the supported kinds of groups.
 const GROUP_VERSION: &str = "group.version";
-/// and the one from which on coordinators assign (KIP-848).
+/// The group version from which coordinators compute assignments (KIP-848).
 const GROUPS_ASSIGNED: i16 = 1;
 const VERSION_OF_FEATURES_FROM_0: i16 = 4;
 
-/// Kafka's name for the protocol of transactions,
+/// Kafka's feature for the transaction protocol.
 const TRANSACTION_VERSION: &str = "transaction.version";
-/// the one in which each has an epoch of its own (KIP-890),
+/// The transaction version in which each transaction has its own epoch (KIP-890).
 const TRANSACTIONS_WITH_EPOCHS: i16 = 2;
-/// and the versions of requests that only those speak who know that it is in force.
+/// The request versions that clients use only if they know that this transaction version is enabled.
 const VERSIONS_WITH_EPOCHS: [(Api, i16); 3] = [
     (Api::Produce, produce::VERSION_OF_ENROLLING),
     (Api::EndTxn, end_txn::VERSION_OF_EPOCHS),
@@ -66,17 +66,17 @@ pub(super) fn kafka_api_versions(
         min_version: 0,
         max_version,
     });
-    // Older clients fail where a feature begins at 0.
+    // Older clients fail on a feature whose minimum version is 0.
     let from_0 = from_0.into_iter().filter(|_| asked.header.version >= VERSION_OF_FEATURES_FROM_0);
     let finalized = |name: &'static str, level| FinalizedFeatureKey {
         name: name.into(),
         max_version_level: level,
         min_version_level: level,
     };
-    // A fenced node may be about to learn that its cluster has logins.
+    // A fenced node may be about to learn that its cluster has authentication.
     let has_logins = host.access.login_desk.logins.demand != Demand::Off || host.is_fenced();
     let rows = ROWS.iter().filter(|row| has_logins || !sasl::is_of_logins(row.api));
-    // It is switched on when all nodes have it. Clients go by the features with the highest epoch that any node tells.
+    // Transactions are enabled once all nodes support them. Clients use the features with the highest epoch that any node reports.
     let has_transactions = host.state.has_transactions();
     host.clients
         .connections
@@ -102,7 +102,7 @@ pub(super) fn kafka_api_versions(
     Ok(respond(&mut host.clients, asked, &response))
 }
 
-/// A version that is not served. Only who asks for versions is told: in the oldest form, which every client reads.
+/// Handles an unsupported request version. Only ApiVersions gets a response, in the oldest format, which every client can read.
 pub(super) fn refuse_version(clients: &mut Clients, asked: &Asked<'_>, row: &Row) -> Result<Flow, Closing> {
     if row.api != Api::ApiVersions {
         return Err(Closing::NotServed);
@@ -118,7 +118,7 @@ fn check_client(state: &ShardState, version: i16, request: &ApiVersionsRequest<'
     if version >= 3 && !names.into_iter().all(is_software_name) {
         return ErrorCode::InvalidRequest;
     }
-    // A client that has found another cluster or node where this one is now begins anew (KIP-1242).
+    // A client that expected another cluster or node at this address must bootstrap again (KIP-1242).
     let is_other_cluster = request.cluster_id.is_some_and(|id| id != kafka_cluster_id(state));
     let is_other_node = request.node_id >= 0 && request.node_id != kafka_node_id(state);
     if is_other_cluster || is_other_node { ErrorCode::RebootstrapRequired } else { ErrorCode::None }

@@ -1,6 +1,6 @@
-//! The brokers of the cluster as Kafka clients are told of them, and who of them leads which partition.
+//! Describes the cluster's brokers, and the leader of each partition, for Kafka clients.
 //!
-//! All of one answer comes from one state of this shard. What is not known is said to be unknown: clients ask again.
+//! Each response is built from one state of this shard. Anything unknown is reported as unknown, so that clients retry.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -25,46 +25,46 @@ pub(super) struct Broker {
     pub(super) rack: Option<Cow<'static, str>>,
 }
 
-/// Those of one answer.
+/// The brokers listed in one response.
 #[derive(Debug, Default)]
 pub(super) struct Brokers(BTreeMap<NodeId, Broker>);
 
 impl Brokers {
-    /// Each, by id.
+    /// Iterates over the brokers in order of ID.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Broker> {
         self.0.values()
     }
 
-    /// The one that a node is, if clients can reach it.
+    /// Returns a node's broker, if clients can reach it.
     pub(super) fn of(&self, node: NodeId) -> Option<&Broker> {
         self.0.get(&node)
     }
 }
 
-/// Where a partition is.
+/// The leader and replicas of a partition.
 #[derive(Debug)]
 pub(super) struct Place {
-    /// One of the brokers; -1 while nobody is known to lead.
+    /// The leader's broker ID; -1 while no leader is known.
     pub(super) leader_id: i32,
-    /// -1 where that is not known.
+    /// -1 if unknown.
     pub(super) leader_epoch: i32,
     pub(super) replicas: Vec<i32>,
-    /// Those on brokers that can be reached, but for those that are being filled for a move.
+    /// The replicas on reachable brokers, except those still being filled for a move.
     pub(super) live: Vec<i32>,
-    /// The others.
+    /// The replicas on unreachable brokers.
     pub(super) offline: Vec<i32>,
 }
 
 impl Place {
-    /// What clients are told of the partition besides.
+    /// Returns the error code to report for the partition.
     pub(super) fn error(&self) -> KafkaError {
         if self.leader_id < 0 { KafkaError::LeaderNotAvailable } else { KafkaError::None }
     }
 }
 
-/// A node, as Kafka numbers it.
+/// Converts a node ID to a Kafka broker ID.
 pub(super) fn broker_id(node: NodeId) -> i32 {
-    // Larger numbers are refused where a node is given its own.
+    // Larger IDs are rejected when a node's ID is set.
     i32::try_from(node.get()).unwrap_or(i32::MAX)
 }
 
@@ -81,7 +81,7 @@ fn told_rack(state: &ShardState, node: NodeId) -> Option<Cow<'static, str>> {
     state.rack_of(node).map(|rack| Cow::Owned(rack.to_owned()))
 }
 
-/// This broker, as the client of a connection is told of it.
+/// Returns this broker as advertised to the client of a connection.
 pub(super) fn this_broker(shard_host: &ShardHost, from: &Requester) -> Broker {
     let (host, port) = shard_host.kafka.told_at(from.listener);
     let host = match (host, from.dialled()) {
@@ -97,7 +97,7 @@ pub(super) fn this_broker(shard_host: &ShardHost, from: &Requester) -> Broker {
     }
 }
 
-/// All brokers that the client of a connection can reach, this one among them.
+/// Returns all brokers that the client of a connection can reach, including this one.
 pub(super) fn brokers(host: &ShardHost, from: &Requester) -> Brokers {
     let other = |node: NodeId| {
         Some((node, broker_at(&host.state, node, host.state.kafka_address(node, from.listener)?)))
@@ -106,16 +106,16 @@ pub(super) fn brokers(host: &ShardHost, from: &Requester) -> Brokers {
     Brokers(other_members(&host.state).filter_map(other).chain([this]).collect())
 }
 
-/// All brokers but this one, whether they can be reached from here or not, while it hears too few of them to know who leads, or has
-/// not joined them. None while it hears enough, or where it has never heard of any.
+/// Returns all other brokers, reachable from here or not, while this node has no quorum to know the leaders or has not joined them. Returns
+/// `None` otherwise, or if it has never heard of any.
 ///
-/// Java's client asks on where it is connected, as long as that broker is named: it would stay until the others are heard again.
+/// The Java client keeps querying the broker that it is connected to as long as that is listed, so it would stay until the others are back.
 pub(super) fn brokers_to_go_to(state: &ShardState, listener: Listener) -> Option<Brokers> {
     let other =
         |node: NodeId| Some((node, broker_at(state, node, state.last_kafka_address(node, listener)?)));
     let is_left_out = state.is_outside_cluster();
     let others = || {
-        // Without a cluster there are no members, but those that it looks for.
+        // Without a cluster there are no members, so use the configured peers.
         let peers = state.links.iter().filter(|_| is_left_out).flat_map(|links| links.status());
         let nodes = other_members(state).chain(peers.map(|peer| peer.node));
         nodes.filter_map(other).collect::<BTreeMap<_, _>>()
@@ -129,20 +129,20 @@ fn other_members(state: &ShardState) -> impl Iterator<Item = NodeId> {
     state.catalog.members().iter().map(|member| member.node).filter(move |&node| node != this)
 }
 
-/// The one that decides for the cluster. While there is none, this one: what it is asked waits for the next.
+/// Returns the controller's broker ID. While there is none, returns this broker, where requests wait for the next controller.
 pub(super) fn controller_id(state: &ShardState, brokers: &Brokers) -> i32 {
     let controller = state.cluster.as_ref().and_then(|cluster| cluster.leaders.of(PartitionId::METADATA));
     let broker = controller.and_then(|node| brokers.of(node));
     broker.map_or_else(|| kafka_node_id(state), |broker| broker.id)
 }
 
-/// Where a partition of a topic is.
+/// Returns the leader and replicas of a partition.
 pub(super) fn place_of(state: &ShardState, topic: &Topic, id: PartitionId, brokers: &Brokers) -> Place {
     let copies = topic.copies(id.index);
     let (leader, epoch) = state.known_leader_among(id, &copies);
-    // Tools take a move for done when the new copies are in sync.
+    // Tools consider a move complete once the new replicas are in sync.
     let settled = state.catalog.layout().moving().contains(&id).then(|| topic.places.settled(id.index));
-    // Where there is no cluster, all is here.
+    // Without a cluster, all partitions are on this node.
     let nodes = copies.iter().copied().chain(copies.is_empty().then_some(state.identity.node));
     let (mut replicas, mut live, mut offline) =
         (Vec::with_capacity(copies.len().max(1)), Vec::new(), Vec::new());
@@ -158,11 +158,11 @@ pub(super) fn place_of(state: &ShardState, topic: &Topic, id: PartitionId, broke
     Place { leader_id, leader_epoch: epoch.get(), replicas, live, offline }
 }
 
-/// Says of a partition who leads it, if anybody does, and since when: none where this broker does, or knows of no such partition.
+/// Returns a function that gives a partition's leader, if any, and leader epoch; or `None` if this broker leads it or does not know it.
 pub(super) fn led_by_other(
     state: &ShardState,
 ) -> impl Fn(PartitionId) -> Option<(Option<NodeId>, LeaderEpoch)> {
-    // A topic may be gone of which this node is about to hear: nobody is to read its records again, or to add any.
+    // This node may be about to learn that a topic was deleted, whose records must not be read or written any more.
     let is_stale = state.knowledge().is_stale();
     move |id| {
         state.cluster.as_ref().and_then(|_| state.catalog.topic_of(id))?;
@@ -171,12 +171,12 @@ pub(super) fn led_by_other(
     }
 }
 
-/// Nobody is asked about partitions that another broker leads: the client of a connection goes there itself.
+/// Rejects the partitions that another broker leads. They are not forwarded: the client connects to the leader itself.
 pub(super) fn refuse_led_elsewhere(host: &ShardHost, from: &Requester, topics: &mut Topics) {
     refuse_led_elsewhere_unless(host, from, topics, |_| false);
 }
 
-/// The same but for those that have a leader and are served here all the same.
+/// Rejects the partitions that another broker leads, except those that have a leader and for which `is_served` holds.
 pub(super) fn refuse_led_elsewhere_unless(
     host: &ShardHost,
     from: &Requester,

@@ -1,5 +1,5 @@
-//! ConsumerGroupDescribe: groups of the consumer protocol with their members (KIP-848). Tools ask for any group here first, and then
-//! DescribeGroups for those that are none.
+//! ConsumerGroupDescribe: describes groups of the consumer protocol with their members (KIP-848). Tools try this first for any group, and
+//! fall back to DescribeGroups for groups of other types.
 
 use std::collections::BTreeSet;
 
@@ -31,7 +31,7 @@ pub(super) fn kafka_consumer_group_describe(
     kafka_ask_about_groups(host, asked, Wish::DescribeConsumers, operations, groups, effects)
 }
 
-/// A group as a client may see it: not at all, if its members read a topic that is hidden from the client.
+/// Returns a group's description unless its members read a topic that is hidden from the client.
 pub(super) fn seen<'a>(
     description: &'a ConsumerGroupDescription,
     sight: Sight<'_>,
@@ -42,7 +42,7 @@ pub(super) fn seen<'a>(
     if is_seen { Ok(description) } else { Err(GroupError::HiddenTopic) }
 }
 
-/// What is told of a group.
+/// Builds the response entry for a group.
 pub(super) fn described<'a>(
     name: &'a str,
     described: Result<&'a ConsumerGroupDescription, GroupError>,
@@ -60,7 +60,7 @@ pub(super) fn described<'a>(
         },
         Err(error) => DescribedGroup {
             error_code: code_of(&error),
-            // In Kafka's words, which its tools print.
+            // Uses Kafka's wording, which its tools print.
             error_message: match error {
                 GroupError::UnknownGroup => Some(format!("Group {name} not found.").into()),
                 GroupError::NotPermitted => None,

@@ -1,4 +1,4 @@
-//! ConsumerGroupHeartbeat: all that members of the consumer protocol say (KIP-848).
+//! ConsumerGroupHeartbeat: the only request of members in the consumer protocol (KIP-848).
 
 use core::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-/// From here on members choose their own ids.
+/// From this version on, members choose their own IDs.
 const VERSION_OF_OWN_IDS: i16 = 1;
 
 pub(super) fn kafka_consumer_group_heartbeat(
@@ -88,7 +88,7 @@ pub(super) fn response(heard: &Result<ConsumerHeard, GroupError>) -> ConsumerGro
         Err(error) => ConsumerGroupHeartbeatResponse {
             error_code: code_of(error),
             error_message: match error {
-                // As with Kafka, whose clients have words of their own for these.
+                // No message, as in Kafka, whose clients have their own for these errors.
                 GroupError::NotPermitted | GroupError::HiddenTopic => None,
                 error => Some(error.to_string().into()),
             },

@@ -1,4 +1,4 @@
-//! CreatePartitions: more partitions for topics that exist.
+//! CreatePartitions: adds partitions to existing topics.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -24,14 +24,14 @@ use crate::host::components::ShardState;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-/// From this version on clients understand that their quota is used up (KIP-599).
+/// From this version on, clients understand the error for an exceeded quota (KIP-599).
 const VERSION_OF_QUOTAS: i16 = 3;
 
-/// Topics that are to have more partitions, in the order of the request.
+/// The topics that are to get more partitions, in request order.
 #[derive(Debug)]
 pub(super) struct Raising {
     topics: Vec<(String, Result<u32, Refused>)>,
-    /// It was only asked whether they could have them: nothing is decided.
+    /// The request is only validated, so there are no decisions.
     validate_only: bool,
 }
 
@@ -53,7 +53,7 @@ pub(super) fn kafka_create_partitions(
         (topic.name.to_owned(), wanted.map_err(|refused| unless_known_elsewhere(&host.state, refused)))
     };
     let validate_only = request.validate_only;
-    // One that stands there twice is answered once.
+    // A topic that is listed twice gets one response entry.
     let mut answered = BTreeSet::new();
     let topics = request.topics.iter().filter(|topic| answered.insert(topic.name));
     let mut raising = Raising { topics: topics.map(wanted).collect(), validate_only };

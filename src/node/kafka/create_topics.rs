@@ -1,4 +1,4 @@
-//! CreateTopics: one after the other, each with an answer of its own.
+//! CreateTopics: creates topics one after another, each with its own result.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,18 +33,18 @@ use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::host::requester::Requester;
 
-/// Topics that one request may create: each is answered with all its settings.
+/// Maximum number of topics per request, since each result lists all of the topic's settings.
 const TOPICS_MAX: usize = 10_000;
-/// What it costs to tell the settings of one.
+/// The cost in steps of encoding one topic's settings.
 const TOPIC_STEPS: usize = 8;
 
-/// From this version on clients understand that their quota is used up (KIP-599).
+/// From this version on, clients understand the error for an exceeded quota (KIP-599).
 const VERSION_OF_QUOTAS: i16 = 6;
 
-/// Topics that are being created, in the order of the request.
+/// The topics being created, in request order.
 #[derive(Debug)]
 pub(super) struct Creating {
-    /// Who creates them.
+    /// The requesting client.
     from: Requester,
     topics: Vec<(String, Result<CreateTopic, Refused>)>,
 }
@@ -71,7 +71,7 @@ pub(super) fn kafka_create_topics(
         };
         (topic.name.to_owned(), wanted)
     };
-    // One that stands there twice is answered once.
+    // A topic that is listed twice gets one response entry.
     let mut answered = BTreeSet::new();
     let topics = request.topics.iter().filter(|topic| answered.insert(topic.name));
     let mut creating = Creating { from: asked.from.clone(), topics: topics.map(wanted).collect() };
@@ -143,7 +143,7 @@ fn topic_wanted(
     })
 }
 
-/// How many partitions a client has placed itself. Only where there is one node: a cluster places them as it likes.
+/// Returns the number of partitions in a manual assignment. Allowed only on a single node: a cluster places partitions itself.
 fn partitions_assigned(state: &ShardState, topic: &CreatableTopic<'_>) -> Result<u32, Refused> {
     let refuse = |message: &str| Err(Refused::new(KafkaError::InvalidReplicaAssignment, message));
     if topic.num_partitions != -1 || topic.replication_factor != -1 {
@@ -170,7 +170,7 @@ fn partitions_assigned(state: &ShardState, topic: &CreatableTopic<'_>) -> Result
     Ok(u32::try_from(indexes.len()).unwrap_or(0))
 }
 
-/// What Kafka says of such a name.
+/// Returns Kafka's error message for an invalid topic name.
 fn invalid_name(name: &str) -> String {
     let reason = match name {
         "" => "the empty string is not allowed".to_owned(),
@@ -186,7 +186,7 @@ fn invalid_name(name: &str) -> String {
     format!("Topic name is invalid: {reason}")
 }
 
-/// What is left to be told of them, and what was decided on those that were not refused before.
+/// The topics that remain to be encoded, and the decisions for those that were not rejected earlier.
 #[derive(Debug)]
 pub(super) struct Told {
     from: Requester,
@@ -195,7 +195,7 @@ pub(super) struct Told {
 }
 
 impl Creating {
-    /// The answer, once the controller has decided on all that was not refused before.
+    /// Returns the response builder, once the controller has decided on all topics that were not rejected earlier.
     pub(super) fn told(self, decisions: Vec<Decision>) -> Told {
         Told { from: self.from, left: self.topics.into_iter(), decisions: decisions.into_iter() }
     }
@@ -257,7 +257,7 @@ fn created(name: String, topic_id: TopicId, wanted: CreateTopic) -> CreatableTop
     }
 }
 
-/// The same for who may create it and not see its settings.
+/// Builds the result for a client that may create the topic but not see its settings.
 fn created_unseen(name: String, topic_id: TopicId) -> CreatableTopicResult<'static> {
     CreatableTopicResult {
         name: Cow::Owned(name),

@@ -1,4 +1,4 @@
-//! DeleteGroups: groups without members, with their offsets.
+//! DeleteGroups: deletes groups without members, along with their offsets.
 
 use ringmain_coordinators::groups::GroupError;
 use ringmain_shard::effect::Effects;
@@ -22,7 +22,7 @@ pub(super) fn kafka_delete_groups(
     kafka_ask_about_groups(host, asked, Wish::Delete, false, groups, effects)
 }
 
-/// What became of a group.
+/// Builds the result for a group.
 pub(super) fn deleted<'a>(name: &'a str, result: &Result<(), GroupError>) -> DeletableGroupResult<'a> {
     DeletableGroupResult { group_id: name.into(), error_code: code(result) }
 }

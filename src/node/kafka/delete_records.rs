@@ -1,4 +1,4 @@
-//! DeleteRecords: the oldest records of partitions go at once, whatever their age.
+//! DeleteRecords: deletes the oldest records of partitions immediately, regardless of their age.
 
 use ringmain_metadata::config::Cleanup;
 use ringmain_shard::effect::Effects;
@@ -21,7 +21,7 @@ use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-/// Stands for the high watermark.
+/// The offset that means the high watermark.
 const ALL: i64 = -1;
 
 pub(super) fn kafka_delete_records(

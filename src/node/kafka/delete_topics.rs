@@ -1,4 +1,4 @@
-//! DeleteTopics: by name or by id.
+//! DeleteTopics: deletes topics by name or by ID.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -23,19 +23,19 @@ use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-/// From this version on clients understand that their quota is used up (KIP-599).
+/// From this version on, clients understand the error for an exceeded quota (KIP-599).
 const VERSION_OF_QUOTAS: i16 = 5;
 
-/// Topics that are being deleted, in the order of the request.
+/// The topics being deleted, in request order.
 #[derive(Debug)]
 pub(super) struct Deleting(Vec<Named>);
 
-/// A topic, as far as it is known.
+/// A topic to delete, with its name and ID as far as they are known.
 #[derive(Debug)]
 struct Named {
     name: Option<String>,
     id: TopicId,
-    /// What the controller decides on.
+    /// The command for the controller, or why the topic was rejected.
     wanted: Result<DeleteTopic, Refused>,
 }
 
@@ -49,7 +49,7 @@ pub(super) fn kafka_delete_topics(
     let states = request.topics.iter().map(|topic| (topic.name, topic.topic_id));
     let topics: Vec<_> = names.chain(states).collect();
     let twice = duplicates(topics.iter().copied().filter(is_named));
-    // One that stands there twice is answered once.
+    // A topic that is listed twice gets one response entry.
     let mut answered = BTreeSet::new();
     let topics = topics.iter().filter(|topic| !is_named(topic) || answered.insert(*topic));
     let wanted = topics.map(|topic| topic_to_delete(host, asked, topic, twice.contains(topic)));
@@ -110,7 +110,7 @@ fn topic_to_delete(
     }
 }
 
-/// Whether a topic is named in one way, as it has to be.
+/// Whether a topic is identified by exactly one of name and ID, as required.
 fn is_named(&(name, id): &(Option<&str>, TopicId)) -> bool {
     name.is_some() != (id != NO_TOPIC)
 }

@@ -1,4 +1,4 @@
-//! DescribeClientQuotas: quotas, as `kafka-configs --describe` asks for them.
+//! DescribeClientQuotas: lists quotas, as used by `kafka-configs --describe`.
 
 use std::collections::BTreeMap;
 
@@ -20,16 +20,16 @@ use crate::host::dispatch::Flow;
 use crate::host::long_answers::LongAnswer;
 use crate::host::mail::Mail;
 
-/// Which entities are meant.
+/// Selects the entities to describe.
 #[derive(Debug)]
 struct Filter {
-    /// Without a name, any will do.
+    /// The required entity types; `None` matches any name.
     names: BTreeMap<Subject, Option<Name>>,
-    /// None that name anything else.
+    /// Exclude entities that have any other entity type.
     is_strict: bool,
 }
 
-/// An answer in the making.
+/// A response that is being built.
 #[derive(Debug)]
 struct Told {
     form: super::Form,
@@ -84,7 +84,7 @@ impl Filter {
                 }
                 _ => return invalid(format!("Unknown match type {match_type}")),
             };
-            // An address is kept in one form, however it is written.
+            // Addresses are stored in a canonical form, however they are written.
             let kept = Entity::parse([(entity_type, r#match)]).ok();
             let name = name.map(|name| kept.and_then(|kept| kept.name(subject).cloned()).unwrap_or(name));
             if names.insert(subject, name).is_some() {

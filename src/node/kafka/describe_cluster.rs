@@ -1,4 +1,4 @@
-//! DescribeCluster: the brokers and their controller.
+//! DescribeCluster: lists the brokers and the controller.
 
 use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
@@ -17,7 +17,7 @@ use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-/// Brokers, not controllers.
+/// The endpoint type for brokers, as opposed to controllers.
 const BROKERS: i8 = 1;
 
 pub(super) fn kafka_describe_cluster(

@@ -1,4 +1,4 @@
-//! DescribeConfigs: the settings of topics, of consumer groups and of this broker.
+//! DescribeConfigs: lists the settings of topics, of consumer groups and of this broker.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -30,12 +30,12 @@ use crate::host::mail::Mail;
 use crate::host::permissions::internal_topics::shows_setting;
 use crate::host::requester::Requester;
 
-/// What has settings, in Kafka's numbers.
+/// Kafka's codes for the resource types that have settings.
 pub(super) const TOPIC: i8 = 2;
 pub(super) const BROKER: i8 = 4;
 pub(super) const GROUP: i8 = 32;
 
-/// What permissions have for something with settings: those of brokers are the cluster's.
+/// Returns the ACL resource for a config resource. Broker settings belong to the cluster.
 pub(super) fn thing_of(kind: i8, name: &str) -> permissions::Resource<'_> {
     match kind {
         TOPIC => permissions::Resource::topic(name),
@@ -44,34 +44,34 @@ pub(super) fn thing_of(kind: i8, name: &str) -> permissions::Resource<'_> {
     }
 }
 
-/// Settings that are told in the time of a step.
+/// The number of settings encoded per step.
 const SETTINGS_A_STEP: usize = 4;
 
-/// What the settings are wanted of.
+/// A resource whose settings are requested.
 #[derive(Debug)]
 struct Resource {
     kind: i8,
     name: String,
-    /// `None`: all.
+    /// The requested keys; `None` means all.
     keys: Option<BTreeSet<String>>,
 }
 
 impl Resource {
     fn of(resource: &DescribeConfigsResource<'_>) -> Self {
-        // No key at all stands for all of them.
+        // An empty list means all keys.
         let keys = resource.configuration_keys.as_ref().filter(|keys| !keys.is_empty());
         let keys = keys.map(|keys| keys.iter().map(|&key| key.to_owned()).collect());
         Self { kind: resource.resource_type, name: resource.resource_name.to_owned(), keys }
     }
 }
 
-/// What is left to be told of them.
+/// The state of a response: the resources that remain to be encoded.
 #[derive(Debug)]
 struct Told {
     from: Requester,
     left: vec::IntoIter<Resource>,
     needs: Needs,
-    /// One that stands there twice is answered once: an answer is far longer than the question.
+    /// A resource that is listed twice gets one entry, because an entry is far larger than its request.
     answered: BTreeSet<(i8, String)>,
     synonyms: bool,
     documentation: bool,
@@ -155,7 +155,7 @@ fn told_settings<'a>(
                 None => Err((KafkaError::UnknownTopicOrPartition, String::new())),
             },
         },
-        // The defaults of the whole cluster.
+        // The cluster-wide defaults.
         BROKER if name.is_empty() => Ok(throttles::told(&host.state.catalog, None).collect()),
         GROUP if name.is_empty() => {
             Err((KafkaError::InvalidRequest, "Group name must not be empty".to_owned()))
@@ -200,7 +200,7 @@ fn started_with(shard_host: &ShardHost, from: &Requester) -> Vec<(&'static str, 
         ("node.id", Kind::Int, node.into()),
         ("num.partitions", Kind::Int, shard_host.kafka.partitions.to_string().into()),
         ("process.roles", Kind::List, "broker,controller".into()),
-        // By this programs tell which broker it is: all else is as Kafka has it.
+        // Programs identify this broker by this setting; all others match Kafka's.
         ("ringmain.version", Kind::Text, env!("CARGO_PKG_VERSION").into()),
         ("socket.request.max.bytes", Kind::Int, REQUEST_BYTES_MAX.to_string().into()),
         (

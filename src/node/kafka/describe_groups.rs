@@ -1,4 +1,4 @@
-//! DescribeGroups: groups with their members.
+//! DescribeGroups: describes groups with their members.
 
 use ringmain_coordinators::groups::{GroupDescription, GroupError, GroupState, MemberDescription};
 use ringmain_shard::effect::Effects;
@@ -13,7 +13,7 @@ use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-/// From here on a group that is not there is an error; before, it is one without members.
+/// From this version on, an unknown group is an error; before, it is a group without members.
 const VERSION_OF_NO_GROUP: i16 = 6;
 
 pub(super) fn kafka_describe_groups(
@@ -33,7 +33,7 @@ pub(super) fn kafka_describe_groups(
     )
 }
 
-/// What is told of a group, and what the client may do with it where it is told of.
+/// Builds the response entry for a group, with the client's authorized operations if there is no error.
 pub(super) fn described<'a>(
     version: i16,
     name: &'a str,
@@ -55,7 +55,7 @@ pub(super) fn described<'a>(
     DescribedGroup { group_id: name.into(), authorized_operations, ..described }
 }
 
-/// As clients know it who ask here: they know the classic protocol only.
+/// Maps a group state to the classic protocol, the only one that clients of this API know.
 fn state(state: GroupState) -> GroupState {
     match state {
         GroupState::Assigning => GroupState::PreparingRebalance,
@@ -68,7 +68,7 @@ fn refused(version: i16, name: &str, error: &GroupError) -> DescribedGroup<'stat
     let is_gone = *error == GroupError::UnknownGroup;
     DescribedGroup {
         error_code: if is_gone && version < VERSION_OF_NO_GROUP { KafkaError::None } else { code_of(error) },
-        // In Kafka's words, which its tools print.
+        // Uses Kafka's wording, which its tools print.
         error_message: match error {
             GroupError::UnknownGroup => Some(format!("Group {name} not found.").into()),
             GroupError::NotPermitted => None,

@@ -1,4 +1,4 @@
-//! DescribeLogDirs: how much of each partition this broker keeps, in its one data directory.
+//! DescribeLogDirs: reports the size of each partition in this broker's single data directory.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,22 +23,22 @@ use crate::host::connection::AnswerKey;
 use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, Question};
 
-/// Partitions that a client wants to know of, by topic; all where it names none.
+/// The requested partitions, by topic. `None` selects all partitions.
 #[derive(Debug)]
 pub(super) struct Wanted(Option<BTreeMap<String, BTreeSet<i32>>>);
 
-/// What is left to be told of them.
+/// The state of a response that is built incrementally.
 #[derive(Debug)]
 struct Told {
     wanted: Wanted,
-    /// Through all topics, where all are wanted.
+    /// Iterates over all topics if the request names none.
     walk: TopicWalk,
-    /// Bytes of each partition, in the order of the partitions.
+    /// The size of each partition in bytes, sorted by partition.
     sizes: Vec<(PartitionId, u64)>,
 }
 
 impl Told {
-    /// How much is kept of a topic: nothing is said of partitions that are not here.
+    /// Returns the sizes of a topic's partitions. Partitions not stored on this broker are omitted.
     fn partitions(&self, topic: &Topic, wanted: Option<&BTreeSet<i32>>) -> Vec<DescribeLogDirsPartition> {
         let first = self.sizes.partition_point(|(id, _)| id.topic < topic.id);
         let sizes = self.sizes[first..].iter().take_while(|(id, _)| id.topic == topic.id);
@@ -107,7 +107,7 @@ pub(super) fn kafka_describe_log_dirs(
     Ok(host.stats(asked.from, form, Question::Sizes, &shards, effects))
 }
 
-/// The shards have told how much they keep.
+/// Sends the response once all shards have reported their partition sizes.
 pub(super) fn answer_sizes(
     host: &mut ShardHost,
     key: AnswerKey,

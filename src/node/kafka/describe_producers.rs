@@ -1,4 +1,4 @@
-//! DescribeProducers: the idempotent producers that partitions remember.
+//! DescribeProducers: reports the idempotent producers that partitions keep state for.
 
 use std::collections::BTreeSet;
 
@@ -27,14 +27,14 @@ pub(super) fn kafka_describe_producers(
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: DescribeProducersRequest<'_> = asked.decode()?;
-    // One that stands there twice is answered once: an answer is far longer than the question.
+    // Deduplicate partitions, because a response entry is far larger than a request entry.
     let mut answered = BTreeSet::new();
     let mut topics = Topics::new(request.topics.iter().map(|topic| {
         let indexes = topic.partition_indexes.iter().copied();
         let indexes = indexes.filter(|&index| answered.insert((topic.name, index)));
         asked_topic(host, asked, topic.name, indexes.collect())
     }));
-    // `kafka-transactions find-hanging --broker-id` asks for all copies of a node.
+    // `kafka-transactions find-hanging --broker-id` queries all replicas on a node, including followers.
     refuse_led_elsewhere_unless(host, asked.from, &mut topics, |id| {
         host.state.catalog.has_copy(host.state.identity.node, id)
     });

@@ -1,4 +1,4 @@
-//! DescribeQuorum: how the copies of the metadata log stand, for `kafka-metadata-quorum`.
+//! DescribeQuorum: reports the state of the metadata log's replicas, for `kafka-metadata-quorum`.
 
 use std::borrow::Cow;
 
@@ -20,7 +20,7 @@ use crate::host::components::ShardState;
 use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, MetadataLog, Question};
 
-/// Kafka's name of the log.
+/// Kafka's name for the metadata log.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
 pub(super) fn kafka_describe_quorum(
@@ -45,7 +45,7 @@ pub(super) fn kafka_describe_quorum(
     Ok(host.stats(asked.from, form, Question::Quorum, &[ShardId(0)], effects))
 }
 
-/// Shard 0 and the other nodes have told how the log stands.
+/// Builds the response from the log state reported by shard 0 and the other nodes.
 pub(super) fn quorum(
     shard_state: &ShardState,
     brokers: &Brokers,
@@ -53,7 +53,7 @@ pub(super) fn quorum(
 ) -> DescribeQuorumResponse<'static> {
     let members = shard_state.nodes_with(PartitionId::METADATA);
     let (leader, epoch) = shard_state.leader_among(PartitionId::METADATA, &members);
-    // Without a cluster, or while nobody leads, nothing is told but who has a copy.
+    // Without a cluster or without a leader, only the replicas' node ids are reported.
     let unheard = |node| ReplicaStatus { node, in_sync: false, lag: -1 };
     let known = log.replicas.iter().max_by_key(|replicas| replicas.leader_epoch);
     let replicas = match known {
@@ -91,7 +91,7 @@ pub(super) fn quorum(
     }
 }
 
-/// How the metadata log stands, on shard 0.
+/// Returns the state of the metadata log. Runs on shard 0.
 pub(crate) fn metadata_log(state: &ShardState) -> MetadataLog {
     let log = state.store.partition(PartitionId::METADATA);
     let (end, high_watermark) =

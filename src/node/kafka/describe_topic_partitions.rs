@@ -1,4 +1,4 @@
-//! DescribeTopicPartitions: topics by name, as many partitions at a time as the client wants.
+//! DescribeTopicPartitions: describes topics in name order, paginated by the client's partition limit.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -32,7 +32,7 @@ use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::host::requester::Requester;
 
-/// Most partitions of one answer (`max.request.partition.size.limit`).
+/// Maximum number of partitions in one response (`max.request.partition.size.limit`).
 const PARTITIONS_MAX: u32 = 2_000;
 
 pub(super) fn kafka_describe_topic_partitions(
@@ -87,17 +87,17 @@ fn described_partition(
     }
 }
 
-/// What is left to be told.
+/// The state of a response that is built incrementally.
 #[derive(Debug)]
 struct Told {
     from: Requester,
     /// `None`: all topics.
     names: Option<BTreeSet<String>>,
-    /// Of these the client may not know.
+    /// Requested topics that the client is not authorized to describe.
     denied: BTreeSet<String>,
-    /// Where this page begins: at a partition of that topic.
+    /// The topic and partition at which this page begins.
     first: (String, u32),
-    /// Through all topics, where all are wanted.
+    /// Iterates over all topics if the request names none.
     walk: TopicWalk,
     partitions_left: u32,
     /// Where the next page begins.

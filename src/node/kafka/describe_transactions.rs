@@ -1,4 +1,4 @@
-//! DescribeTransactions: transactional ids that this node coordinates.
+//! DescribeTransactions: describes transactional ids that this node coordinates.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +25,7 @@ pub(super) fn kafka_describe_transactions(
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: DescribeTransactionsRequest<'_> = asked.decode()?;
-    // One that stands there twice is answered once: an answer may be far longer than the question.
+    // Deduplicate ids, because a response entry can be far larger than a request entry.
     let mut answered = BTreeSet::new();
     let ids = request.transactional_ids.into_iter().filter(|id| answered.insert(*id));
     let (mut kept, mut questions) = (Vec::new(), Vec::new());
@@ -40,7 +40,7 @@ pub(super) fn kafka_describe_transactions(
     Ok(host.ask_transactions(asked.from, asked.keep(Kept::DescribeTransactions(kept)), questions, None))
 }
 
-/// Of an id that the client may not know of, nothing is described.
+/// Builds the response. An empty description means that the client is not authorized for that id.
 pub(super) fn response(ids: &[String], answers: Vec<Answer>) -> DescribeTransactionsResponse<'_> {
     let told = ids.iter().zip(answers).map(|(id, answer)| {
         let state = match answer {

@@ -1,4 +1,4 @@
-//! How large the disk of the data is, and how much of it is free: logic asks no disk, so the node tells it now and then.
+//! The total and free space of the data disk. Logic does no IO, so the node updates these values periodically.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,19 +6,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use ringmain_wire::ids::ShardId;
 use ringmain_wire::native::messages::Counter;
 
-/// Both in bytes, shared by all shards of a node.
+/// Total and free disk space in bytes, shared by all shards of a node.
 #[derive(Clone, Debug, Default)]
 pub struct DiskRoom(Arc<[AtomicU64; 2]>);
 
 impl DiskRoom {
-    /// It is so large, and so much is free.
+    /// Updates the total and free space.
     pub fn tell(&self, total_bytes: u64, free_bytes: u64) {
         let [total, free] = &*self.0;
         total.store(total_bytes, Ordering::Relaxed);
         free.store(free_bytes, Ordering::Relaxed);
     }
 
-    /// The same among the numbers of the first shard, so that a sum over all shards is right; none where nobody has looked yet.
+    /// Returns both values as counters, on the first shard only so that a sum over all shards is correct. Empty before the first sample.
     pub(crate) fn counters(&self, shard: ShardId) -> impl Iterator<Item = Counter> {
         let [total, free] = self.0.each_ref().map(|bytes| bytes.load(Ordering::Relaxed));
         let is_told = shard == ShardId(0) && total > 0;
@@ -27,7 +27,7 @@ impl DiskRoom {
         counters.map(|(name, value)| Counter { name: name.to_owned(), value })
     }
 
-    /// The same as Kafka tells it: -1 where nobody has looked yet.
+    /// Returns the total and free space as Kafka reports them: -1 before the first sample.
     pub(super) fn told(&self) -> (i64, i64) {
         let [total, free] = self.0.each_ref().map(|bytes| bytes.load(Ordering::Relaxed));
         let bytes = |bytes| i64::try_from(bytes).unwrap_or(i64::MAX);

@@ -1,4 +1,5 @@
-//! ElectLeaders: the first copies of partitions are to lead now. They do so by themselves once they have kept up for some seconds.
+//! ElectLeaders: moves leadership to the preferred (first) replicas now. This also happens automatically once they have been in sync for a
+//! few seconds.
 
 use core::time::Duration;
 use std::borrow::Cow;
@@ -26,12 +27,12 @@ use crate::host::connection::AnswerKey;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-/// The first copy is to lead; the other kind of election would take one that lacks records.
+/// The preferred election type. The other type, an unclean election, would choose a replica that lacks records.
 const PREFERRED: i8 = 0;
-/// A copy that can lead does within this time.
+/// An eligible replica becomes leader within this time.
 const ELECTED_WITHIN: Duration = Duration::from_secs(3);
 
-/// A client that waits until others lead.
+/// A request that is waiting for leadership to move.
 #[derive(Debug)]
 pub(crate) struct Electing {
     key: AnswerKey,
@@ -41,14 +42,14 @@ pub(crate) struct Electing {
     until: Mono,
 }
 
-/// By topic: each partition that is to get another leader, or what is said of it.
+/// By topic: each partition that is to get a new leader, or the error to return for it.
 type Outcomes = BTreeMap<String, Vec<(i32, Result<PartitionId, Refused>)>>;
 
 fn awaited(outcomes: &Outcomes) -> impl Iterator<Item = PartitionId> {
     outcomes.values().flatten().filter_map(|(_, outcome)| outcome.as_ref().ok().copied())
 }
 
-/// Who may not do that hears so of each partition: version 0 has no other place for it.
+/// Rejects an unauthorized request with an error for each partition, because version 0 has no top-level error code.
 pub(super) fn refuse(host: &mut ShardHost, asked: &Asked<'_>) -> Result<Flow, Closing> {
     let request: ElectLeadersRequest<'_> = asked.decode()?;
     let Refused { code, message } = Refused::denied(Kind::Cluster);
@@ -82,7 +83,7 @@ pub(super) fn kafka_elect_leaders(
                 outcomes.entry(topic.topic.to_owned()).or_default().extend(asked);
             }
         }
-        // Of all partitions only those are told for which something was to be done.
+        // If the request covers all partitions, report only those that needed an election.
         None => {
             for topic in host.state.catalog.topics() {
                 let mut all: Vec<_> =
@@ -120,7 +121,7 @@ pub(super) fn kafka_elect_leaders(
     Ok(Flow::Next)
 }
 
-/// Answers who has waited, when the others lead or time is up.
+/// Responds to waiting requests once their preferred replicas lead or their timeout has expired.
 pub(crate) fn poll_electing(host: &mut ShardHost, now: Mono) {
     for electing in core::mem::take(&mut host.state.growth.electing) {
         let is_waiting = awaited(&electing.outcomes).any(|id| !is_led_by_first(&host.state, id));
@@ -147,7 +148,7 @@ fn election(state: &ShardState, topic: &str, partition_id: i32, kind: i8) -> Res
     let known = state.catalog.by_name(topic);
     let id = known.map(|topic| PartitionId::new(topic.id, PartitionIndex(partition_id.cast_unsigned())));
     let Some(id) = id.filter(|&id| state.catalog.topic_of(id).is_some()) else {
-        // Without the name: it can have 32 KiB, and stand in front of 100,000 partitions.
+        // Omit the topic name: it can be 32 KiB long and would be repeated for up to 100,000 partitions.
         let message = "This server does not host this topic-partition.";
         return Err(unless_known_elsewhere(
             state,
@@ -161,7 +162,8 @@ fn election(state: &ShardState, topic: &str, partition_id: i32, kind: i8) -> Res
         ));
     }
     if kind != PREFERRED {
-        let message = "A partition goes on without most of its copies only with `ringmain cluster recover`.";
+        let message =
+            "A partition that has lost a majority of its replicas requires `ringmain cluster recover`.";
         return Err(Refused::new(KafkaError::EligibleLeadersNotAvailable, message));
     }
     Ok(id)

@@ -1,4 +1,4 @@
-//! EndTxn: answered when the outcome is logged. Markers follow.
+//! EndTxn: commits or aborts a transaction. The response is sent once the outcome is logged; the markers are written afterwards.
 
 use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::end_txn::{EndTxnRequest, EndTxnResponse};
@@ -16,7 +16,7 @@ use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::transactions::Reach;
 
-/// From this version on each transaction has an epoch of its own (KIP-890).
+/// From this version on, each transaction has its own producer epoch (KIP-890).
 pub(super) const VERSION_OF_EPOCHS: i16 = 5;
 
 pub(super) fn kafka_end_txn(

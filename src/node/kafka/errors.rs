@@ -1,5 +1,5 @@
-//! The border between reasons and Kafka's error codes. What a client does next depends on the code alone: whether it tries
-//! again, asks for metadata first, or gives up.
+//! Maps internal error reasons to Kafka error codes. The code alone determines whether a client retries, refreshes its metadata first, or
+//! fails.
 
 use ringmain_access::permissions::Kind;
 use ringmain_metadata::controller::Command;
@@ -9,14 +9,14 @@ use ringmain_wire::kafka::ErrorCode as KafkaError;
 use crate::host::components::ShardState;
 use crate::host::mutations::Mutations;
 
-/// The code that makes a client do what the reason calls for.
+/// Returns the Kafka error code that makes a client react correctly to `reason`.
 pub(super) const fn code_of(reason: Reason) -> KafkaError {
     match reason {
         Reason::InvalidRequest => KafkaError::InvalidRequest,
         Reason::Unsupported => KafkaError::UnsupportedVersion,
         Reason::UserExists => KafkaError::DuplicateResource,
         Reason::UnknownUser => KafkaError::ResourceNotFound,
-        // Of a topic: what else may not be done is refused where it is asked for.
+        // Only topic authorization failures get here. Others are rejected by the request handlers.
         Reason::NotPermitted => KafkaError::TopicAuthorizationFailed,
         Reason::InvalidTopicName => KafkaError::InvalidTopic,
         Reason::InvalidConfig => KafkaError::InvalidConfig,
@@ -34,24 +34,24 @@ pub(super) const fn code_of(reason: Reason) -> KafkaError {
         Reason::InvalidTransactionState => KafkaError::InvalidTxnState,
         Reason::TransactionAbortable => KafkaError::TransactionAbortable,
         Reason::UnknownTransaction => KafkaError::InvalidProducerIdMapping,
-        // As Kafka says it: all producers send the batch again after this code.
+        // Kafka uses the same code: all producers retry the batch after it.
         Reason::NotEnrolled => KafkaError::NotEnoughReplicas,
         Reason::InvalidTimestamp => KafkaError::InvalidTimestamp,
-        // Whoever asks a node that is stopping looks for the new leader.
+        // The clients of a node that is shutting down should look for the new leader.
         Reason::NotLeader | Reason::ShuttingDown => KafkaError::NotLeaderOrFollower,
         Reason::UnknownLeaderEpoch => KafkaError::UnknownLeaderEpoch,
         Reason::FencedLeaderEpoch => KafkaError::FencedLeaderEpoch,
         Reason::TooFewCopies | Reason::NeverEnoughCopies => KafkaError::NotEnoughReplicas,
         Reason::StoredOnTooFewCopies => KafkaError::NotEnoughReplicasAfterAppend,
-        // Clients send it again after a while.
+        // Clients retry after a backoff.
         Reason::TimedOut | Reason::OverBudget => KafkaError::RequestTimedOut,
         Reason::DiskFull | Reason::StorageFailed => KafkaError::KafkaStorageError,
-        // Nothing that a client could do mends it.
+        // No client action can fix these errors.
         Reason::PartitionDamaged | Reason::Internal => KafkaError::UnknownServerError,
     }
 }
 
-/// The same for what the controller decides on: where there is none, clients look for the next one and ask again.
+/// Returns the error code for a controller request. If there is no controller, the code makes clients look for the next one and retry.
 pub(super) const fn code_of_decision(reason: Reason) -> KafkaError {
     match reason {
         Reason::NotLeader | Reason::ShuttingDown => KafkaError::NotController,
@@ -59,7 +59,8 @@ pub(super) const fn code_of_decision(reason: Reason) -> KafkaError {
     }
 }
 
-/// Why a part of a request was refused before anybody else was asked, in Kafka's own words where its tools print them.
+/// The reason why part of a request was rejected locally, before being forwarded. Uses Kafka's wording where Kafka's tools print the
+/// message.
 #[derive(Clone, Debug)]
 pub(super) struct Refused {
     pub(super) code: KafkaError,
@@ -71,12 +72,12 @@ impl Refused {
         Self { code, message: message.into() }
     }
 
-    /// The client has created or deleted more partitions than its quota gives.
+    /// The client has exceeded its quota for creating or deleting partitions.
     pub(super) fn throttled() -> Self {
         Self::new(KafkaError::ThrottlingQuotaExceeded, "The throttling quota has been exceeded.")
     }
 
-    /// The client may not do that with a thing of that kind.
+    /// The client is not authorized for the operation on a resource of this kind.
     pub(super) fn denied(kind: Kind) -> Self {
         match kind {
             Kind::Topic => Self::new(KafkaError::TopicAuthorizationFailed, "Topic authorization failed."),
@@ -86,7 +87,7 @@ impl Refused {
     }
 }
 
-/// The command for what is wanted of a topic, unless that is refused: already, or now for its client's quota.
+/// Returns the command for a requested topic change, unless the change was already rejected or now exceeds the client's quota.
 pub(super) fn admit_topic<T: Clone>(
     state: &ShardState,
     mutations: &mut Mutations,
@@ -101,7 +102,7 @@ pub(super) fn admit_topic<T: Clone>(
     None
 }
 
-/// Why a topic is not changed: not because it is not known here, where the controller may know it. Clients look for that one then.
+/// Replaces an unknown-topic error if the controller may know the topic, so that the client looks for the controller and retries.
 pub(super) fn unless_known_elsewhere(state: &ShardState, refused: Refused) -> Refused {
     let is_unknown = matches!(refused.code, KafkaError::UnknownTopicOrPartition | KafkaError::UnknownTopicId);
     match state.refuse_to_judge() {

@@ -1,8 +1,8 @@
-//! Kafka requests on a [fenced](crate::cluster::fence) node.
+//! Handles Kafka requests on a [fenced](crate::cluster::fence) node.
 //!
-//! Kafka has no error that every client retries for every API, and clients give up for good after a failed login or a denied request.
-//! All of them reconnect after a closed connection, to this broker or another. So a request waits while the node is likely to catch up,
-//! and otherwise its connection is closed.
+//! Kafka has no error that every client retries for every API, and clients fail permanently after an authentication or authorization error.
+//! All of them reconnect after a closed connection, to this broker or another. So a request waits while the node is likely to catch up, and
+//! otherwise its connection is closed.
 
 use ringmain_shard::time::Mono;
 use ringmain_wire::kafka::Api;
@@ -11,10 +11,10 @@ use super::Closing;
 use crate::host::ShardHost;
 use crate::host::requester::Requester;
 
-/// Whether a request has to wait for this node's metadata.
+/// Returns whether a request has to wait for this node's metadata to catch up.
 ///
 /// # Errors
-/// When waiting is of no use.
+/// Returns an error, which closes the connection, if waiting is unlikely to help.
 pub(super) fn fence_kafka(
     host: &mut ShardHost,
     now: Mono,
@@ -22,7 +22,7 @@ pub(super) fn fence_kafka(
     api: Api,
 ) -> Result<bool, Closing> {
     host.state.note_request_time(now);
-    // These send a client on to other brokers. Without a lease they create no topic, and name none that may be deleted.
+    // These APIs direct a client to other brokers. Without a lease they create no topic and list none that may have been deleted.
     let is_about_brokers = matches!(api, Api::Metadata | Api::DescribeCluster | Api::DescribeQuorum);
     if !host.is_fenced() || api == Api::ApiVersions || is_about_brokers && host.judge().is_without_logins() {
         return Ok(false);

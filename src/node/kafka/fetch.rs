@@ -1,4 +1,4 @@
-//! Fetch: batches are sent from where they lie, between the pieces of the answer.
+//! Fetch: sends batches without copying them, interleaved with the encoded parts of the response.
 
 use core::time::Duration;
 
@@ -33,7 +33,7 @@ use crate::host::mail::Mail;
 /// From this version on topics are named by id.
 const VERSION_WITH_IDS: i16 = 13;
 
-/// What a client wants to see of transactions, by Kafka's number for it.
+/// Converts Kafka's numeric isolation level.
 pub(super) const fn isolation(level: i8) -> Isolation {
     if level == 1 { Isolation::Stable } else { Isolation::Uncommitted }
 }
@@ -48,7 +48,7 @@ pub(super) fn kafka_fetch(
     }
     let request: KafkaRequest<'_> = asked.decode()?;
     if request.session_id != 0 {
-        // There are no sessions (KIP-227): who is told so sends all its partitions each time.
+        // Fetch sessions (KIP-227) are not supported. After this error a client sends all its partitions in each request.
         let error_code = KafkaError::FetchSessionIdNotFound;
         return Ok(respond(&mut host.clients, asked, &FetchResponse { error_code, ..Default::default() }));
     }
@@ -87,7 +87,7 @@ pub(super) fn kafka_fetch(
     if parts.is_empty() {
         return Ok(respond(&mut host.clients, asked, &topics.fetched(&[], false)));
     }
-    // An error is told at once, and so is another broker.
+    // Errors and redirects to another broker are returned immediately.
     let is_sent_on = topics.servers.iter().any(|server| matches!(server, Server::Other(_)));
     let wait_max = if parts.len() < topics.partitions() || is_sent_on { 0 } else { request.max_wait_ms };
     let wanted = FetchRequest {
@@ -102,7 +102,7 @@ pub(super) fn kafka_fetch(
 }
 
 impl Topics {
-    /// The answer but for the records, which are sent from where they lie.
+    /// Builds the response without the records, which are sent from their own buffers.
     pub(super) fn fetched<'a>(&'a self, parts: &[FetchedPart], committed_only: bool) -> FetchResponse<'a> {
         let partition =
             |topic: &Topic, partition_index, part: Result<(&FetchedPart, Server), PartRefused>| match part {
@@ -164,9 +164,9 @@ fn aborted(aborted: &Aborted) -> AbortedTransaction {
 fn fetch_error(topic: &Topic, reason: Reason) -> KafkaError {
     match reason {
         Reason::UnknownTopicOrPartition if topic.is_unknown_id => KafkaError::UnknownTopicId,
-        // Consumers stop there and tell the offset, instead of asking for it for ever.
+        // After this code consumers stop and report the offset instead of retrying forever.
         Reason::PartitionDamaged => KafkaError::CorruptMessage,
-        // They ask again after this code, and throw at their application after that of a request whose time is over.
+        // Consumers retry after this code, whereas a request timeout is thrown to the application.
         Reason::TimedOut | Reason::OverBudget => KafkaError::KafkaStorageError,
         reason => code_of(reason),
     }

@@ -1,5 +1,5 @@
-//! FindCoordinator: the broker that leads the partition which keeps a group or a transactional id. Any of its shards passes questions on to
-//! the one that owns that.
+//! FindCoordinator: returns the leader of the partition that stores a group or a transactional id. Any shard of that broker forwards
+//! requests to the shard that owns the partition.
 
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
 use ringmain_access::permissions::Resource;
@@ -18,9 +18,9 @@ use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-/// From here on a request may name several groups.
+/// From this version on, a request may name several groups.
 const VERSION_OF_MANY: i16 = 4;
-/// What a coordinator is looked for, in Kafka's numbers.
+/// Kafka's coordinator key types.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
@@ -52,7 +52,7 @@ pub(super) fn kafka_find_coordinator(
         FindCoordinatorResponse { error_code, node_id, host, port, ..Default::default() }
     };
     if is_unknown && request.key_type == GROUP && shard_host.state.cluster.is_some() {
-        // Who coordinates is only known once there is a log of groups.
+        // The coordinator is only known once the offsets topic exists.
         shard_host.groups.want_topic();
     }
     if is_unknown && request.key_type == TRANSACTION && shard_host.state.coordinating("").is_none() {

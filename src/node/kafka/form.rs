@@ -1,4 +1,4 @@
-//! What an answer repeats of its request.
+//! The response context: the parts of a request that are saved to build its response.
 
 use bytes::Bytes;
 use ringmain_coordinators::groups::Leaving;
@@ -32,7 +32,7 @@ use crate::host::ShardHost;
 use crate::host::connection::{AnswerKey, Segment};
 use crate::host::stats::ShardReports;
 
-/// How a Kafka client has asked, as far as its answer depends on that.
+/// The parts of a Kafka request that its response depends on.
 #[derive(Debug)]
 pub(crate) struct Form {
     pub(super) version: i16,
@@ -40,19 +40,19 @@ pub(crate) struct Form {
     pub(super) kept: Kept,
 }
 
-/// What is kept of a request, by what was asked.
+/// The saved request state, by request type.
 #[derive(Debug)]
 pub(super) enum Kept {
     Produce(Topics),
     Fetch {
         topics: Topics,
-        /// The client wants to know of aborted transactions.
+        /// The client needs the list of aborted transactions.
         committed_only: bool,
     },
     ListOffsets(Topics),
     EpochEnds(Topics),
     ProducerId,
-    /// Topics that the client wants to know of are created first.
+    /// A Metadata request that waits for its topics to be auto-created.
     Metadata(Box<metadata_told::Wanted>),
     CreateTopics(Creating),
     DeleteTopics(Deleting),
@@ -64,24 +64,24 @@ pub(super) enum Kept {
     AlterQuotas(alter_client_quotas::Changing),
     CreateAcls(acls::Creating),
     DeleteAcls(acls::Deleting),
-    /// A password is checked; the answer goes out as it is, or in a response.
+    /// A password is being verified. The result is sent either as raw bytes or inside a Kafka response.
     Login {
         is_bare: bool,
     },
     DeleteRecords(Topics),
     DescribeProducers(Topics),
     LogDirs(describe_log_dirs::Wanted),
-    /// The brokers, as that client reaches them.
+    /// The brokers, with the addresses at which this client reaches them.
     Quorum(Brokers),
-    /// A member asks for itself.
+    /// A group member's request about its own membership.
     Member,
     LeaveGroup(Vec<Leaving>),
     OffsetCommit(Named),
     OffsetDelete(Named),
-    /// The partitions asked for, for clients that hear of an error only there.
+    /// Saves the requested partitions for clients that only see per-partition errors.
     OffsetFetch {
         named: Named,
-        /// The client has said which topics it wants to know of.
+        /// The request lists its topics explicitly.
         names_topics: bool,
     },
     ListGroups(Filter),
@@ -93,12 +93,12 @@ pub(super) enum Kept {
     Markers(write_txn_markers::Markers),
     DescribeTransactions(Vec<String>),
     ListTransactions(Box<list_transactions::Filter>),
-    /// Taken out, to be told.
+    /// No state, or the state has been taken out to build the response.
     Nothing,
 }
 
 impl Asked<'_> {
-    /// The form of the answer, with what that needs.
+    /// Returns the response context for this request, with `kept` as its saved state.
     pub(super) fn keep(&self, kept: Kept) -> crate::host::reply::Form {
         crate::host::reply::Form::Kafka(self.form(kept))
     }
@@ -113,13 +113,13 @@ impl Form {
         response.encode(self.correlation_id, self.version).into_bytes()
     }
 
-    /// The same for one with a long array, which is sent from where it is.
+    /// Encodes a response with a long array, which is sent without being copied.
     pub(super) fn encode_long<'a, T: Response<'a>>(&self, response: &T) -> Vec<Segment> {
         let pieces = response.encode(self.correlation_id, self.version).into_pieces();
         pieces.into_iter().map(Segment::made).collect()
     }
 
-    /// Takes out what was kept of the request.
+    /// Takes the saved request state, leaving none.
     pub(super) fn take_kept(&mut self) -> Kept {
         core::mem::replace(&mut self.kept, Kept::Nothing)
     }
@@ -160,7 +160,7 @@ impl Form {
     }
 }
 
-/// Shards have told of themselves what a request asked for.
+/// Responds to a request once the shards have sent the reports it needs.
 pub(crate) fn answer_kafka_reports(
     host: &mut ShardHost,
     key: AnswerKey,
@@ -181,7 +181,7 @@ pub(crate) fn answer_kafka_reports(
     }
 }
 
-/// The controller has decided on all that a request asked for, and every shard knows.
+/// Responds once the controller has decided on all commands of a request and every shard knows the result.
 pub(crate) fn answer_kafka_decisions(
     host: &mut ShardHost,
     key: AnswerKey,

@@ -1,4 +1,4 @@
-//! What all requests about consumer groups share: who answers them, and with which codes.
+//! Code shared by all consumer group requests: routing to the coordinator and mapping of error codes.
 
 use std::collections::BTreeMap;
 
@@ -19,17 +19,17 @@ use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-/// Partitions that a request names, by topic, in its order.
+/// The partitions named in a request, by topic, in request order.
 #[derive(Debug, Default)]
 pub(super) struct Named {
     pub(super) topics: Vec<(String, Vec<i32>)>,
-    /// Those that no coordinator is asked about, by their place among all.
+    /// Errors of the partitions that are not forwarded to the coordinator, by position among all partitions.
     refused: BTreeMap<usize, KafkaError>,
     count: usize,
 }
 
 impl Named {
-    /// The next topic of the request, with what is said of each of its partitions where no coordinator is asked about it.
+    /// Adds the next topic of the request. A partition that comes with an error is not forwarded to the coordinator.
     pub(super) fn push(&mut self, name: &str, partitions: impl Iterator<Item = (i32, Option<KafkaError>)>) {
         let mut indexes = Vec::new();
         for (index, refused) in partitions {
@@ -40,12 +40,12 @@ impl Named {
         self.topics.push((name.to_owned(), indexes));
     }
 
-    /// Whether there is nothing that a coordinator could be asked about.
+    /// Returns whether all partitions were rejected, which leaves nothing to forward to the coordinator.
     pub(super) fn is_refused(&self) -> bool {
         self.count > 0 && self.refused.len() == self.count
     }
 
-    /// A code for each partition, out of those for which a coordinator has been asked about.
+    /// Returns an error code for each partition, merging local rejections with the coordinator's `results`.
     pub(super) fn codes(&self, results: &Results) -> impl Iterator<Item = KafkaError> {
         let mut codes = codes(results);
         (0..).map(move |place| {
@@ -54,16 +54,16 @@ impl Named {
         })
     }
 
-    /// The same where `code` is said of all of those.
+    /// Returns an error code for each partition, using `code` for all that were not rejected locally.
     pub(super) fn codes_or(&self, code: KafkaError) -> impl Iterator<Item = KafkaError> {
         (0..).map(move |place| self.refused.get(&place).copied().unwrap_or(code))
     }
 }
 
-/// What a coordinator says to each of several things.
+/// The coordinator's result for each item of a request, or an error for the whole request.
 pub(super) type Results = Result<Vec<Result<(), GroupError>>, GroupError>;
 
-/// Asks a coordinator; the client is answered when that has answered.
+/// Forwards a request to the group coordinator. The client gets its response once the coordinator has responded.
 pub(super) fn kafka_ask_group(
     host: &mut ShardHost,
     asked: &Asked<'_>,
@@ -75,7 +75,7 @@ pub(super) fn kafka_ask_group(
     kafka_ask_unless(host, refusal, asked, kept, request, effects)
 }
 
-/// Why a client hears nothing of a group.
+/// Returns an error if the client is not authorized for the group.
 pub(super) fn refuse_group(host: &ShardHost, asked: &Asked<'_>, group: &str) -> Option<GroupError> {
     (!is_permitted(host, asked, Resource::group(group))).then_some(GroupError::NotPermitted)
 }
@@ -98,7 +98,7 @@ pub(super) fn kafka_ask_unless(
 }
 
 impl Form {
-    /// The coordinator has answered; the client is told what it may see of that.
+    /// Encodes the coordinator's response, limited to what the client is authorized to see.
     pub(crate) fn group_answer(self, answer: Answer, sight: Sight<'_>) -> Bytes {
         match (&self.kept, answer) {
             (Kept::Member, Answer::Join(joined)) => {
@@ -130,17 +130,17 @@ impl Form {
     }
 }
 
-/// The code that a client gets for a result.
+/// Returns the Kafka error code for a result.
 pub(super) fn code<T>(result: &Result<T, GroupError>) -> KafkaError {
     result.as_ref().err().map_or(KafkaError::None, code_of)
 }
 
-/// The code that makes a client do what the reason calls for.
+/// Returns the Kafka error code that makes a client react correctly to `error`.
 pub(super) fn code_of(error: &GroupError) -> KafkaError {
     KafkaError::from_number(error.kafka_code())
 }
 
-/// A code for each thing that was asked for, in the order of the request. Where the whole was refused, each was.
+/// Returns an error code for each item, in request order. If the whole request failed, every item gets that error.
 pub(super) fn codes(results: &Results) -> impl Iterator<Item = KafkaError> {
     (0_usize..).map(move |place| match results {
         Ok(results) => code(&results[place]),

@@ -1,4 +1,4 @@
-//! Heartbeat: a member lives, and hears whether it is to join again.
+//! Heartbeat: keeps a member's session alive and tells it whether to rejoin.
 
 use ringmain_coordinators::groups::{Caller, GroupError, Request};
 use ringmain_shard::effect::Effects;

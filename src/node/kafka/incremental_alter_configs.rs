@@ -1,4 +1,4 @@
-//! IncrementalAlterConfigs: single settings of topics and consumer groups.
+//! IncrementalAlterConfigs: changes individual settings of topics and consumer groups.
 
 use ringmain_access::permissions::Resource;
 use ringmain_metadata::controller::Decision;

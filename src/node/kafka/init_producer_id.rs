@@ -1,4 +1,4 @@
-//! InitProducerId: ids for idempotent producers, and transactional ids taken over.
+//! InitProducerId: allocates ids for idempotent producers and lets a producer take over a transactional id.
 
 use ringmain_metadata::controller::Refusal;
 use ringmain_shard::effect::Effects;
@@ -21,9 +21,9 @@ use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::transactions::Reach;
 
-/// From this version on there is a code of its own for a producer that is fenced.
+/// From this version on, a fenced producer gets a dedicated error code.
 const VERSION_OF_FENCING: i16 = 4;
-/// The last version of kafkajs, which does not repeat AddOffsetsToTxn. Other clients do, while the log of groups is created.
+/// The newest version that kafkajs uses. Unlike other clients, it does not retry AddOffsetsToTxn while the offsets topic is being created.
 const VERSION_OF_KAFKAJS: i16 = 1;
 
 pub(super) fn kafka_init_producer_id(
@@ -58,7 +58,7 @@ pub(super) fn kafka_init_producer_id(
             &InitProducerIdResponse { error_code, ..Default::default() },
         ));
     }
-    // Who brings an id and wants a newer epoch of it gets a new id instead, as with Kafka.
+    // As in Kafka, a producer that requests a newer epoch for its existing id gets a new id instead.
     Ok(host.init_producer(asked.from, asked.keep(Kept::ProducerId), effects))
 }
 
@@ -67,7 +67,7 @@ pub(super) fn response(producer: Result<ProducerId, &Refusal>) -> InitProducerId
         Ok(producer) => InitProducerIdResponse { producer_id: producer.get(), ..Default::default() },
         Err(refusal) => InitProducerIdResponse {
             error_code: match refusal.reason {
-                // All producers ask again after this code; after others some give up for good.
+                // All producers retry after this code. After other codes some fail permanently.
                 Reason::NotLeader
                 | Reason::ShuttingDown
                 | Reason::TimedOut
@@ -81,7 +81,7 @@ pub(super) fn response(producer: Result<ProducerId, &Refusal>) -> InitProducerId
     }
 }
 
-/// The coordinator of a transactional id has answered.
+/// Builds the response from the transaction coordinator's result.
 pub(super) fn of_coordinator(version: i16, answer: &Answer) -> InitProducerIdResponse {
     let holder = if let Answer::Holder(holder) = answer { *holder } else { incarnation(-1, -1) };
     InitProducerIdResponse {

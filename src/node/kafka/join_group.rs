@@ -1,4 +1,4 @@
-//! JoinGroup: answered when the next generation begins.
+//! JoinGroup: adds a member to a group. The response is sent when the next generation begins.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -17,11 +17,11 @@ use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-/// From here on clients join again with an id that they are given (KIP-394).
+/// From this version on, clients rejoin with a member id assigned by the broker (KIP-394).
 const VERSION_OF_MEMBER_IDS: i16 = 4;
-/// From here on there may be no protocol.
+/// From this version on, the protocol name may be null.
 const VERSION_OF_NO_PROTOCOL: i16 = 7;
-/// From here on a leader may be told that the assignment stands (KIP-814).
+/// From this version on, a leader may be told to skip the assignment (KIP-814).
 const VERSION_OF_SKIPPING: i16 = 9;
 
 pub(super) fn kafka_join_group(
@@ -31,11 +31,11 @@ pub(super) fn kafka_join_group(
 ) -> Result<Flow, Closing> {
     let request: JoinGroupRequest<'_> = asked.decode()?;
     let rebalance_timeout_ms = match request.rebalance_timeout_ms {
-        // Clients of version 0 have only one of the two.
+        // Version 0 has only a session timeout.
         -1 => request.session_timeout_ms,
         given => given,
     };
-    // Members are counted by protocol, so each names one once.
+    // Members are counted per protocol, so remove duplicate protocols.
     let mut named = BTreeSet::new();
     let protocols = request.protocols.iter().filter(|protocol| named.insert(protocol.name));
     let protocols = protocols.map(|protocol| Protocol {
@@ -60,7 +60,7 @@ pub(super) fn kafka_join_group(
     kafka_ask_group(host, asked, Kept::Member, Request::Join(join), effects)
 }
 
-/// A time below 0 is none, which the coordinator refuses.
+/// Converts a timeout. A negative one becomes zero, which the coordinator rejects.
 fn milliseconds(told: i32) -> Duration {
     Duration::from_millis(u64::try_from(told).unwrap_or(0))
 }

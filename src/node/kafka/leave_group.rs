@@ -1,4 +1,4 @@
-//! LeaveGroup: members go, by themselves or removed by a tool.
+//! LeaveGroup: removes members from a group, at their own request or that of an admin tool.
 
 use ringmain_coordinators::groups::{GroupError, LeaveGroup, Leaving, Request};
 use ringmain_shard::effect::Effects;
@@ -12,7 +12,7 @@ use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-/// From here on a request may name several members.
+/// From this version on, a request may name several members.
 const VERSION_OF_MANY: i16 = 3;
 
 pub(super) fn kafka_leave_group(

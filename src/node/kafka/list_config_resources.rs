@@ -1,4 +1,4 @@
-//! ListConfigResources: what has settings.
+//! ListConfigResources: lists the resources that have settings.
 
 use std::borrow::Cow;
 use std::vec;
@@ -21,9 +21,9 @@ use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-/// Kinds that Kafka has besides. None of them has settings here.
+/// Kafka's other resource types. None of them has settings here.
 const OTHERS: &[i8] = &[8, 16];
-/// From here on a request says which kinds it wants; before, it wants client metrics.
+/// From this version on, a request names its resource types. Earlier versions always list client metrics.
 const VERSION_OF_KINDS: i16 = 1;
 
 pub(super) fn kafka_list_config_resources(
@@ -60,12 +60,12 @@ pub(super) fn kafka_list_config_resources(
     Ok(respond_with_list(host, asked, told))
 }
 
-/// What is left to be told.
+/// The state of a response that is built incrementally.
 #[derive(Debug)]
 struct Told {
-    /// Topics, if they are wanted.
+    /// Iterates over the topics, if they were requested.
     topics: Option<TopicWalk>,
-    /// Then these.
+    /// The resources listed after the topics.
     others: vec::IntoIter<ConfigResource<'static>>,
 }
 

@@ -1,4 +1,4 @@
-//! ListGroups: all groups of this node.
+//! ListGroups: lists all groups of this node.
 
 use ringmain_coordinators::groups::{GroupError, GroupSummary, ListGroups, Request};
 use ringmain_shard::effect::Effects;
@@ -14,10 +14,10 @@ use crate::host::connection::Segment;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-/// Which groups a client wants to know of, and what it is told of them so far.
+/// The request's filters and the groups encoded so far.
 #[derive(Debug)]
 pub(super) struct Filter {
-    /// In any case of letters; empty for all.
+    /// Matched case-insensitively. Empty matches all.
     states: Vec<String>,
     types: Vec<String>,
     told: Written,
@@ -40,7 +40,7 @@ pub(super) fn kafka_list_groups(
 }
 
 impl Form {
-    /// The next group by name is known.
+    /// Adds the next group, in name order, to the response if it passes the filters.
     pub(crate) fn list(&mut self, group: &GroupSummary) {
         let Kept::ListGroups(Filter { states, types, told }) = &mut self.kept else {
             unreachable!("groups are listed for a list")
@@ -58,7 +58,7 @@ impl Form {
         }
     }
 
-    /// All groups are known, or why they are not.
+    /// Encodes the response once all groups have been listed or the listing has failed.
     pub(crate) fn listing(mut self, result: Result<(), GroupError>) -> Vec<Segment> {
         let groups = match self.take_kept() {
             Kept::ListGroups(Filter { told, .. }) if result.is_ok() => Elements::Written(told),

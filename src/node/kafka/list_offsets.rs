@@ -1,4 +1,4 @@
-//! ListOffsets: the ends of partitions, and the first record of a time.
+//! ListOffsets: looks up the start or end offset of partitions, or the first record at or after a timestamp.
 
 use ringmain_shard::effect::Effects;
 use ringmain_wire::ids::TimestampMs;
@@ -42,14 +42,14 @@ fn read(asked: &Asked<'_>) -> Result<Sought, Closing> {
     Ok(sought)
 }
 
-/// Times below 0 stand for positions.
+/// Converts a timestamp to a position. Negative timestamps denote special positions.
 fn position(timestamp: i64) -> Position {
     match timestamp {
         -1 => Position::End,
-        // All of the log is local.
+        // The whole log is local.
         -2 | -4 => Position::Start,
         -3 => Position::LatestTime,
-        // And nothing of it in remote storage.
+        // No part of the log is in remote storage.
         -5 => Position::Nowhere,
         timestamp => Position::Time(TimestampMs(timestamp)),
     }

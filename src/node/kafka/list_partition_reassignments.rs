@@ -1,4 +1,4 @@
-//! ListPartitionReassignments: the partitions that are on their way.
+//! ListPartitionReassignments: lists the partitions that are being reassigned.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +25,7 @@ pub(super) fn kafka_list_partition_reassignments(
 ) -> Result<Flow, Closing> {
     let request: ListPartitionReassignmentsRequest<'_> = asked.decode()?;
     if host.state.refuse_to_list().is_some() {
-        // Who heard that nothing moves would take the throttles away.
+        // A tool that received an empty list would remove the throttles.
         let error_code = KafkaError::NotController;
         return Ok(respond(
             &mut host.clients,

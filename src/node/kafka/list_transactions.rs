@@ -1,4 +1,4 @@
-//! ListTransactions: the transactional ids that this node coordinates. Clients ask every node.
+//! ListTransactions: lists the transactional ids that this node coordinates. Clients query every node.
 
 use std::collections::BTreeSet;
 
@@ -21,12 +21,12 @@ use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::transactions::Reach;
 
-/// States that Kafka has and no id is ever in here.
+/// Kafka transaction states that never occur here.
 const OTHER_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
-/// What a pattern may take when it is compiled, in bytes.
+/// Maximum size of a compiled pattern, in bytes.
 const PATTERN_BYTES_MAX: usize = 16 * 1024;
 
-/// Which ids a client wants to know of. What is empty leaves none out.
+/// The request's filters on transactional ids. An empty filter matches all.
 #[derive(Debug)]
 pub(super) struct Filter {
     states: BTreeSet<String>,

@@ -1,4 +1,4 @@
-//! Answers that consist mostly of one list, which may be very long: its elements are made and written in pieces.
+//! Builds responses that consist mostly of one list, which may be very long. The elements are generated and encoded incrementally.
 
 use core::fmt::Debug;
 
@@ -11,21 +11,22 @@ use crate::host::connection::{AnswerKey, Segment};
 use crate::host::dispatch::Flow;
 use crate::host::long_answers::LongAnswer;
 
-/// Partitions that are told of in the time of a step.
+/// The number of partitions whose encoding counts as one step of work.
 pub(super) const PARTITIONS_A_STEP: usize = 4;
 
-/// What such an answer tells.
+/// The source of the elements of a list response.
 pub(super) trait LongList: Debug + 'static {
     type Answer<'a>: Response<'a>;
 
-    /// Tells the next element, as things are now, and takes from `left` what that costs, a step at least. False behind the last one.
+    /// Encodes the next element from the current state and deducts its cost, at least one step, from `left`. Returns false at the end of
+    /// the list.
     fn tell_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool;
 
-    /// The answer, once all are told.
+    /// Builds the response once all elements are encoded.
     fn answer<'a>(&self, host: &'a ShardHost, told: Written) -> Self::Answer<'a>;
 }
 
-/// Such an answer in the making.
+/// A list response that is being built.
 #[derive(Debug)]
 struct Listing<L> {
     list: L,
@@ -61,13 +62,13 @@ impl<L: LongList> LongAnswer for Listing<L> {
     }
 }
 
-/// Answers a request with a list.
+/// Responds to a request with a list.
 pub(super) fn respond_with_list(host: &mut ShardHost, asked: &Asked<'_>, list: impl LongList) -> Flow {
     let RequestHeader { version, correlation_id, .. } = asked.header;
     host.answer_in_pieces(asked.from, Listing::new(version, correlation_id, list))
 }
 
-/// The same where the answer has its place already.
+/// Responds with a list in a response slot that is already reserved.
 pub(super) fn answer_list(
     host: &mut ShardHost,
     key: AnswerKey,

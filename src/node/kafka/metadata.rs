@@ -1,4 +1,4 @@
-//! Metadata: the brokers, and who leads which partition. Topics that a client asks for may come into being by that.
+//! Metadata: reports the brokers and the leader of each partition. Requested topics may be auto-created.
 
 use std::collections::BTreeSet;
 
@@ -40,7 +40,7 @@ pub(super) fn kafka_metadata(
         let mut by = Topics::default();
         for topic in topics {
             match topic.name {
-                // Java's client leaves the name empty where it asks by id.
+                // The Java client leaves the name empty when it requests a topic by id.
                 Some(name) if !name.is_empty() || topic.topic_id == NO_TOPIC => {
                     by.names.insert(name.to_owned());
                 }
@@ -52,7 +52,7 @@ pub(super) fn kafka_metadata(
             wanted.denied.names.extend(take_not_to_create(host, asked, &mut by));
             let missing = by.names.iter().filter(|name| host.state.catalog.by_name(name).is_none());
             let (own, others): (Vec<_>, Vec<_>) = missing.partition(|name| is_internal(name));
-            // Where this node may not know a topic yet, nobody was refused before.
+            // If this node may not know all topics yet, no topic was denied above, so check the ACLs here.
             let judge = host.judge();
             let may_create = |resource: Resource<'_>| judge.grants(asked.from, Operation::Create, resource);
             let may_create_any = may_create(Resource::CLUSTER);
@@ -68,7 +68,7 @@ pub(super) fn kafka_metadata(
     }
     let must_wait = match &wanted.topics {
         None => host.state.must_wait_for_topics(asked.now.mono, asked.from.connection),
-        // Consumers give up for a while what they are told nothing of, and their groups rebalance for it.
+        // Consumers temporarily drop topics for which they get no metadata, which makes their groups rebalance.
         Some(Topics { names, .. }) => {
             names.iter().any(|name| host.state.catalog.by_name(name).is_some())
                 && host.state.must_wait_for_names(asked.now.mono, asked.from.connection)
@@ -93,7 +93,7 @@ pub(super) fn kafka_metadata(
     Ok(host.ask_for_mutations(asked.from, form, commands, &mutations, effects))
 }
 
-/// Takes out those that a client may not know of.
+/// Removes and returns the topics that the client is not authorized to describe.
 fn take_denied(host: &ShardHost, asked: &Asked<'_>, topics: &mut Topics) -> Topics {
     let is_hidden = |id: &TopicId| {
         host.state.catalog.by_id(*id).is_some_and(|topic| !is_topic_permitted(host, asked, &topic.name))
@@ -104,9 +104,9 @@ fn take_denied(host: &ShardHost, asked: &Asked<'_>, topics: &mut Topics) -> Topi
     }
 }
 
-/// Takes out those that would be created if the client might do so.
+/// Removes and returns the missing topics that the client is not authorized to create.
 fn take_not_to_create(host: &ShardHost, asked: &Asked<'_>, topics: &mut Topics) -> BTreeSet<String> {
-    // Others may know a topic that is missing here: its client asks again.
+    // Other nodes may know a topic that is missing here. The client will retry.
     if host.state.may_lack_topics() {
         return BTreeSet::new();
     }
@@ -117,17 +117,17 @@ fn take_not_to_create(host: &ShardHost, asked: &Asked<'_>, topics: &mut Topics) 
     topics.names.extract_if(.., |name| is_refused(name)).collect()
 }
 
-/// What is said of a topic that is not known here, nor was created.
+/// Returns the error code for a topic that is unknown to this node and was not created.
 pub(super) fn missing_topic(host: &ShardHost, name: &str, refused: Option<Reason>) -> KafkaError {
     match refused {
         _ if check_name(name).is_err() => KafkaError::InvalidTopic,
-        // Others may know it; and without a controller none is created.
+        // Other nodes may know the topic, and no topic can be created without a controller.
         None if host.state.may_lack_topics() => KafkaError::LeaderNotAvailable,
         None if name == OFFSETS_TOPIC && host.groups.is_topic_wanted() => KafkaError::LeaderNotAvailable,
-        // It may be created all the same, or the next time. librdkafka asks again after this code alone; after any other one it gives
-        // up all records for the topic.
+        // The topic may still be created, now or on the next attempt. librdkafka retries only after this code; after any other it fails all
+        // records for the topic.
         Some(code) if code.may_pass() || code == Reason::StorageFailed => KafkaError::LeaderNotAvailable,
-        // Created by somebody else and deleted since.
+        // The topic was created by another client and has been deleted since.
         None | Some(Reason::TopicExists) => KafkaError::UnknownTopicOrPartition,
         Some(code) => code_of(code),
     }

@@ -1,4 +1,4 @@
-//! The answer to a request for metadata.
+//! Builds the response to a Metadata request.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,14 +30,14 @@ use crate::cluster::knowledge::Knowledge;
 use crate::host::ShardHost;
 use crate::host::requester::Requester;
 
-/// What a client wants to know.
+/// What a Metadata request asks for.
 #[derive(Debug)]
 pub(super) struct Wanted {
-    /// Who does.
+    /// The client that sent the request.
     pub(super) from: Requester,
     /// `None`: all topics.
     pub(super) topics: Option<Topics>,
-    /// Further ones that it may not know of, or not bring into being.
+    /// Further requested topics that the client is not authorized to describe or to create.
     pub(super) denied: Topics,
     pub(super) topic_operations: bool,
     pub(super) cluster_operations: bool,
@@ -45,7 +45,7 @@ pub(super) struct Wanted {
     pub(super) created: Vec<String>,
 }
 
-/// Topics by what the client knows of them, each once.
+/// A set of topics, each identified by name or by id as in the request.
 #[derive(Debug, Default)]
 pub(super) struct Topics {
     pub(super) names: BTreeSet<String>,
@@ -53,7 +53,7 @@ pub(super) struct Topics {
 }
 
 impl Topics {
-    /// The next of those that the client may not know of. It hears what it has said, and not whether there is such a topic.
+    /// Returns the entry for the next denied topic. It echoes the request and does not reveal whether the topic exists.
     fn pop_denied(&mut self) -> Option<MetadataResponseTopic<'static>> {
         let name = self.names.pop_first();
         let topic_id = if name.is_some() { NO_TOPIC } else { self.ids.pop_first()? };
@@ -66,21 +66,21 @@ impl Topics {
     }
 }
 
-/// What is left to be told of that.
+/// The state of a Metadata response that is built incrementally.
 #[derive(Debug)]
 pub(super) struct Told {
-    /// Whose client is told.
+    /// The client that the response is for.
     from: Requester,
     left: Left,
-    /// What comes behind that.
+    /// The denied topics, which are listed after the others.
     denied: Topics,
     topic_operations: bool,
     cluster_operations: bool,
-    /// Why topics were not created.
+    /// The reasons why topics could not be created.
     refused: BTreeMap<String, Reason>,
-    /// As they were when the answer was begun: it names no others as leaders.
+    /// The brokers when the response was started. Only these are reported as leaders.
     brokers: Brokers,
-    /// A partition that was asked about is led here.
+    /// This node leads at least one of the requested partitions.
     leads_any: bool,
 }
 
@@ -91,7 +91,7 @@ enum Left {
 }
 
 impl Told {
-    /// All of it, once topics that were missing are there or could not be created.
+    /// Starts the response, once the missing topics have been created or their creation has failed.
     pub(super) fn new(host: &ShardHost, wanted: Wanted, decisions: Vec<Decision>) -> Self {
         let refused = wanted.created.into_iter().zip(decisions);
         Self {
@@ -106,7 +106,7 @@ impl Told {
         }
     }
 
-    /// The next topic; nothing is said of one of all that the client may not know of.
+    /// Returns the next topic. The inner `None` is a topic that is omitted from a full listing because the client may not describe it.
     fn next<'a>(&mut self, host: &'a ShardHost) -> Option<Option<MetadataResponseTopic<'a>>> {
         Some(match &mut self.left {
             Left::All(walk) => {
@@ -124,7 +124,7 @@ impl Told {
         })
     }
 
-    /// What the client may do with a topic, if it wants to know.
+    /// Returns the client's authorized operations on a topic, if it requested them.
     fn operations(&self, host: &ShardHost, name: &str) -> i32 {
         if self.topic_operations {
             sight(host, &self.from).operations(Resource::topic(name))
@@ -195,7 +195,7 @@ impl Told {
         MetadataResponseTopic { error_code: unknown, topic_id: id, ..Default::default() }
     }
 
-    /// Nothing is told of a topic that may be gone by now.
+    /// Updates `leads_any` for a topic that is not described because it may have been deleted.
     fn note_untold(&mut self, host: &ShardHost, topic: Option<&Topic>) {
         let here = Some(host.state.identity.node);
         let mut partitions = topic.into_iter().flat_map(Topic::partition_ids);
@@ -226,9 +226,9 @@ impl LongList for Told {
         let others = if told.count() > 0 {
             brokers_to_go_to(&host.state, self.from.listener).filter(|_| !self.leads_any)
         } else {
-            // There may be topics of which this node learns from the others. Who reads all that have some kind of name would read
-            // none for minutes. An answer without brokers counts as none, and clients ask again. Who only looks for a broker may as well
-            // have this one.
+            // This node may still learn of topics from the other nodes. Given an empty list, a consumer that subscribes by pattern would
+            // read nothing for minutes. Clients discard a response without brokers and retry. A client that is only looking for a broker
+            // can use this one.
             let is_for_all = matches!(self.left, Left::All(_));
             (is_for_all && host.state.may_lack_topics()).then(Brokers::default)
         };
@@ -247,8 +247,8 @@ impl LongList for Told {
     }
 }
 
-/// What a client is told of a topic while others may have another one of that name: some keep the first id that they hear for as long as
-/// they run. It finds a leader only where nobody else is left whom it could ask.
+/// Removes the topic id while other nodes may have a different topic of the same name: some clients keep the first id they see until they
+/// exit. Leaders are reported only if there is no other node left for the client to query.
 fn without_id(
     mut told: MetadataResponseTopic<'_>,
     knowledge: Knowledge,
@@ -261,7 +261,7 @@ fn without_id(
         }
     }
     let has_leader = told.partitions.iter().any(|partition| partition.leader_id >= 0);
-    // Who reads by pattern would give up a listed topic that has an error.
+    // A consumer that subscribes by pattern would drop a listed topic that has an error.
     if !has_leader && !is_listed {
         told.error_code = KafkaError::LeaderNotAvailable;
     }

@@ -1,5 +1,5 @@
-//! The Kafka protocol at the edge: frames to neutral requests, results to frames. A file an API, as in
-//! [`ringmain_wire::kafka`]; what is served in which versions stands in `registry`.
+//! The Kafka protocol layer: converts frames to protocol-independent requests, and results to frames. There is one file per API, as in
+//! [`ringmain_wire::kafka`]; `registry` lists the supported APIs and versions.
 
 mod acls;
 mod add_offsets_to_txn;
@@ -113,11 +113,11 @@ pub use settings::KafkaSettings;
 pub(crate) use sight::Sight;
 pub(crate) use sought::Seeking;
 
-/// Largest request, in bytes without its size (`socket.request.max.bytes`): Kafka's default, which clients count on. Only produce
-/// requests may be larger than what native clients send.
+/// Maximum request size in bytes, excluding the size prefix (`socket.request.max.bytes`). This is Kafka's default, which clients rely on.
+/// Only produce requests may exceed the native frame limit.
 pub(crate) const REQUEST_BYTES_MAX: u32 = 100 * 1024 * 1024;
 
-/// A request that is being looked at.
+/// A Kafka request that is being processed.
 struct Asked<'a> {
     now: Now,
     from: &'a Requester,
@@ -133,28 +133,28 @@ impl Asked<'_> {
     }
 }
 
-/// Why a connection ends: its client speaks something else, or what this broker does not serve. Kafka does the same.
+/// Why a connection is closed: its client uses another protocol, or requests something unsupported. Kafka closes such connections too.
 #[derive(Debug)]
 enum Closing {
-    /// What follows cannot be trusted to be frames.
+    /// The following bytes cannot be trusted to be frames.
     Frame(FrameError),
-    /// Only a produce request may be so large.
+    /// Only a produce request may be this large.
     TooLarge { api: Api, bytes: usize, bytes_max: u32 },
-    /// No request that this codec knows.
+    /// The request cannot be decoded.
     Malformed(DecodeError),
     /// An API, or a version of one, that is not advertised.
     NotServed,
-    /// Anything else, before its client has said who it is.
+    /// A request that needs authentication, before the client has logged in.
     NotLoggedIn,
-    /// The same, after the time for which its last login counts.
+    /// A request that needs authentication, after the client's session has expired.
     NotLoggedInAgain,
-    /// Something of a transaction, from a client that was told its versions before there were any.
+    /// A transaction request from a client that received the API versions from before transactions were supported.
     OlderVersions,
-    /// This node lacks the current metadata, and cannot tell whether the client may do that.
+    /// This node lacks the current metadata, and cannot authorize the request.
     Fenced,
 }
 
-/// Deals with the Kafka frame at the front of `bytes`. `None`: it is not whole yet, or the connection ends.
+/// Handles the Kafka frame at the start of `bytes`. Returns `None` if it is incomplete or the connection is being closed.
 pub(crate) fn take_kafka_frame(
     host: &mut ShardHost,
     now: Now,
@@ -176,7 +176,7 @@ pub(crate) fn take_kafka_frame(
     };
     taken
         .inspect_err(|problem| {
-            // Other protocols begin with what cannot be the length of a request.
+            // The first bytes of other protocols are not a valid request length.
             let spoken = if matches!(problem, Closing::Frame(_)) { Speech::of(bytes) } else { None };
             match spoken {
                 Some(spoken) => {
@@ -189,7 +189,7 @@ pub(crate) fn take_kafka_frame(
         .ok()
 }
 
-/// Closes a connection to the port for TLS that is plain. It gets no answer: its client would take the beginning of one for a length.
+/// Closes a plaintext connection to the TLS port. No response is sent, because the client would read its first bytes as a length.
 fn turn_plain_away(clients: &mut Clients, now: Now, from: &Requester, bytes: &[u8]) {
     if bytes.len() >= KNOWN_BY_BYTES {
         if let Some(spoken) = Speech::of(bytes) {
@@ -199,7 +199,7 @@ fn turn_plain_away(clients: &mut Clients, now: Now, from: &Requester, bytes: &[u
     }
 }
 
-/// A client whose request is too large sends it again and again, and hears nothing of why.
+/// Logs why a connection is closed. An oversized request gets a warning, because its client keeps retrying without learning the reason.
 fn tell_closing(clients: &mut Clients, now: Mono, from: &Requester, problem: &Closing) {
     if !problem.is_too_large() {
         tracing::debug!(connection = ?from.connection, "a Kafka connection is closed: {problem}");
@@ -261,7 +261,7 @@ fn handle_kafka_frame(
     }
 }
 
-/// Answers a request at once.
+/// Responds to a request immediately.
 fn respond<'a, T: Response<'a>>(clients: &mut Clients, asked: &Asked<'_>, response: &T) -> Flow {
     let RequestHeader { correlation_id, version, .. } = asked.header;
     clients.answer_at_once(asked.from.connection, response.encode(correlation_id, version).into_bytes());
@@ -293,7 +293,7 @@ impl fmt::Display for Closing {
             Self::Malformed(error) => error.fmt(out),
             Self::OlderVersions => out.write_str("its client has to learn that there are transactions now"),
             Self::Fenced => out.write_str("this node does not have the current metadata"),
-            Self::NotServed => out.write_str("it asks for what is not advertised"),
+            Self::NotServed => out.write_str("it requested an API or version that is not advertised"),
             Self::NotLoggedIn => out.write_str("its client has not logged in"),
             Self::NotLoggedInAgain => out.write_str("its client has not logged in again in time"),
         }

@@ -1,5 +1,5 @@
-//! Consumers that say in which rack they are read from a copy there (KIP-392): its leader sends them, and it serves what it knows to be
-//! committed.
+//! Fetch from follower (KIP-392): the leader redirects a consumer that states its rack to a replica in that rack, which serves the records
+//! it knows to be committed.
 
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
 
@@ -9,18 +9,18 @@ use crate::data::FetchPart;
 use crate::host::components::ShardState;
 use crate::host::requester::Requester;
 
-/// Who serves a partition of such a consumer.
+/// The replica that serves a partition to a rack-aware consumer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Server {
-    /// Its leader, which this broker is.
+    /// This broker, as the leader.
     Leader,
-    /// That broker, if the leader finds nothing wrong with what is asked.
+    /// The given broker, provided that the leader finds the request valid.
     Other(i32),
-    /// The copy here, from that offset on.
+    /// The local follower replica, starting at the given offset.
     Follower(Offset),
 }
 
-/// Whether the copy of a partition here is for consumers in that rack, whoever leads it.
+/// Returns whether the local replica of a partition serves consumers in `rack`, whichever node is the leader.
 pub(super) fn is_near(state: &ShardState, id: PartitionId, rack: &str) -> bool {
     let here = state.identity.node;
     state.rack_of(here) == Some(rack)
@@ -28,7 +28,8 @@ pub(super) fn is_near(state: &ShardState, id: PartitionId, rack: &str) -> bool {
         && !state.catalog.layout().moving().contains(&id)
 }
 
-/// Who serves each of these for a consumer in that rack; they are asked for accordingly. Nothing where it is always the leader.
+/// Chooses the serving replica of each part for a consumer in `rack` and adjusts the parts accordingly. Returns an empty list if the leader
+/// always serves.
 pub(super) fn choose_servers(
     state: &ShardState,
     from: &Requester,

@@ -1,4 +1,5 @@
-//! What the APIs need permission for, as their rows say. Who lacks it is answered as by Kafka, before anybody else hears of the request.
+//! Checks the ACLs that each API requires according to its registry row. Unauthorized requests get the same response as from Kafka and are
+//! never forwarded.
 
 use ringmain_access::internal_topics::GrantedBy;
 use ringmain_access::permissions::{Kind, Operation, Resource};
@@ -18,32 +19,32 @@ use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::requester::Requester;
 
-/// Answers who lacks permission for all of an API.
+/// Responds to a client that is not authorized to use an API at all.
 pub(super) type Refuse = fn(&mut ShardHost, &Asked<'_>) -> Result<Flow, Closing>;
 
-/// What an API needs.
+/// The ACLs that an API requires.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Needs {
-    /// Everybody may ask.
+    /// No ACL is required.
     Nothing,
-    /// This of the cluster: without it, no handler hears of a request.
+    /// This operation on the cluster. Without it, the request never reaches its handler.
     Cluster(Operation, Refuse),
-    /// This of each topic.
+    /// This operation on each topic.
     Topics(Operation),
-    /// The same, or the second one of the cluster.
+    /// The first operation on each topic, or the second one on the cluster.
     TopicsOrCluster(Operation, Operation),
-    /// This of each group.
+    /// This operation on each group.
     Groups(Operation),
-    /// This of the group, and the second one of each topic.
+    /// The first operation on the group and the second one on each topic.
     GroupsAndTopics(Operation, Operation),
-    /// Write of its transactional id, and this of groups and topics.
+    /// Write on the transactional id, and this operation on groups and topics.
     Transaction(Operation),
-    /// This of whatever a request names.
+    /// This operation on every resource that the request names.
     Each(Operation),
 }
 
 impl Needs {
-    /// Whether it is a permission to create, alter or delete something.
+    /// Returns whether the required operation creates, alters or deletes something.
     pub(super) const fn is_to_change(self) -> bool {
         match self {
             Self::Nothing => false,
@@ -57,7 +58,7 @@ impl Needs {
         }
     }
 
-    /// What it needs of things of a kind; nothing is said of kinds that it has nothing to do with.
+    /// Returns the operation required on resources of `kind`, or `None` if the API does not involve that kind.
     const fn of(self, kind: Kind) -> Option<Operation> {
         match (self, kind) {
             (Self::Cluster(operation, _), Kind::Cluster)
@@ -71,12 +72,12 @@ impl Needs {
     }
 }
 
-/// Whether a client may do with that what it has asked for.
+/// Returns whether the client is authorized to make this request on `resource`.
 pub(super) fn is_permitted(host: &ShardHost, asked: &Asked<'_>, resource: Resource<'_>) -> bool {
     has_needed(host, asked.needs, asked.from, &asked.header.api, resource)
 }
 
-/// The same where it was asked before.
+/// Like `is_permitted`, for a request that was received earlier.
 pub(super) fn has_needed(
     host: &ShardHost,
     needs: Needs,
@@ -97,12 +98,12 @@ pub(super) fn has_needed(
     needs.of(resource.kind).is_some_and(|operation| host.permits(from, api, operation, resource))
 }
 
-/// The same of a topic.
+/// Returns whether the client is authorized to make this request on the topic `name`.
 pub(super) fn is_topic_permitted(host: &ShardHost, asked: &Asked<'_>, name: &str) -> bool {
     is_permitted(host, asked, Resource::topic(name))
 }
 
-/// Functions that answer with an error and nothing else.
+/// Defines functions that respond with nothing but an authorization error.
 macro_rules! refuse_with {
     ($($refuse:ident: $response:ident,)+) => {
         $(

@@ -1,4 +1,4 @@
-//! OffsetCommit: how far a group is.
+//! OffsetCommit: stores the offsets that a group has consumed up to.
 
 use core::time::Duration;
 
@@ -60,14 +60,14 @@ pub(super) fn kafka_offset_commit(
             instance: request.group_instance_id.map(str::to_owned),
             generation: request.generation_id_or_member_epoch,
         },
-        // Below 0: as long as the broker keeps them.
+        // A negative value selects the broker's retention time.
         retention: u64::try_from(request.retention_time_ms).ok().map(Duration::from_millis),
         offsets,
     };
     kafka_ask_unless(host, refusal, asked, Kept::OffsetCommit(named), Request::Commit(commit), effects)
 }
 
-/// From here on clients know that a group may be gone; before, they join again only if their generation is over.
+/// From this version on, clients handle an unknown group. Older clients rejoin only after a stale generation error.
 const VERSION_OF_NO_GROUP: i16 = 9;
 
 impl Named {

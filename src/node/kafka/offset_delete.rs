@@ -1,4 +1,4 @@
-//! OffsetDelete: offsets of topics that no member reads.
+//! OffsetDelete: deletes a group's offsets for topics that no member consumes.
 
 use ringmain_coordinators::groups::{DeleteOffsets, Request};
 use ringmain_shard::effect::Effects;
@@ -32,7 +32,7 @@ pub(super) fn kafka_offset_delete(
         let is_denied = refusal.is_none() && !is_topic_permitted(host, asked, name);
         let topic = host.state.catalog.by_name(name);
         let refuse = |index: PartitionIndex| {
-            // The coordinator may know of more.
+            // The coordinator may know topics that this node does not.
             let exists =
                 topic.is_some_and(|topic| index.get() < topic.partitions) || host.state.may_lack_topics();
             if is_denied { Some(DENIED) } else { (!exists).then_some(KafkaError::UnknownTopicOrPartition) }

@@ -1,4 +1,4 @@
-//! OffsetFetch: how far groups are.
+//! OffsetFetch: returns the committed offsets of groups.
 
 use std::collections::BTreeSet;
 
@@ -24,9 +24,9 @@ use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-/// From here on there is room for an error of the whole group.
+/// From this version on, the response has an error code for the whole group.
 const VERSION_OF_ERRORS: i16 = 2;
-/// From here on a request may name several groups.
+/// From this version on, a request may name several groups.
 const VERSION_OF_MANY: i16 = 8;
 
 pub(super) fn kafka_offset_fetch(
@@ -59,7 +59,7 @@ pub(super) fn kafka_offset_fetch(
         let member = member.map(|member| (member.to_owned(), group.member_epoch));
         FetchOffsets { group: group.group_id.to_owned(), topics, member, wants_stable }
     };
-    // Tools ask for all that thousands of groups have.
+    // Tools request all offsets of thousands of groups, so keep details only for the groups that specify any.
     let says_which = |group: &OffsetFetchRequestGroup<'_>| {
         wants_stable || group.topics.is_some() || group.member_id.is_some()
     };
@@ -69,7 +69,7 @@ pub(super) fn kafka_offset_fetch(
     kafka_ask_about_groups(host, asked, wish, false, groups, effects)
 }
 
-/// Partitions by topic, each once.
+/// Collects the partitions by topic, without duplicates.
 fn once<'a>(topics: impl Iterator<Item = (&'a str, &'a [i32])>) -> Vec<(String, Vec<PartitionIndex>)> {
     let mut answered = BTreeSet::new();
     let of = |(name, indexes): (&'a str, &'a [i32])| {
@@ -79,23 +79,23 @@ fn once<'a>(topics: impl Iterator<Item = (&'a str, &'a [i32])>) -> Vec<(String, 
     topics.map(of).collect()
 }
 
-/// What a client is told of the topics of a group.
+/// Determines which of a group's topics a client gets to see.
 #[derive(Clone, Copy)]
 pub(super) struct Seen<'a> {
     pub(super) sight: Sight<'a>,
-    /// It has named them, and hears of each that it may not know of that this is so. Where it wants all, those are left out.
+    /// The request lists its topics, so each denied topic gets an error. A request for all topics omits the denied ones.
     pub(super) names_topics: bool,
 }
 
 impl Seen<'_> {
-    /// The topics that are told, each with whether it is hidden.
+    /// Returns the topics to report, each with whether it is denied.
     fn topics(self, topics: &[TopicOffsets]) -> impl Iterator<Item = (&TopicOffsets, bool)> {
         let seen = topics.iter().map(move |topic| (topic, !self.sight.shows_topic(&topic.topic)));
         seen.filter(move |(_, is_hidden)| self.names_topics || !is_hidden)
     }
 }
 
-/// The answer where a request names one group.
+/// Builds the response to a request for a single group.
 pub(super) fn response<'a>(
     named: &'a Named,
     topics: Result<&'a Vec<TopicOffsets>, &GroupError>,
@@ -113,8 +113,8 @@ pub(super) fn response<'a>(
     }
 }
 
-/// The code that makes a client do what the reason calls for, here: Java consumers of before 3.9 throw at their application when the
-/// answer to this request says that the coordinator is not available. Told that it is another one, they look for it and ask again.
+/// Returns the error code for OffsetFetch. Java consumers before 3.9 throw to the application if this response says that the coordinator is
+/// not available. If it says "not coordinator", they look for the coordinator and retry.
 fn fetch_code(error: &GroupError) -> KafkaError {
     match error {
         GroupError::Unavailable => KafkaError::NotCoordinator,
@@ -154,7 +154,7 @@ fn topic<'a>((offsets, is_hidden): (&'a TopicOffsets, bool)) -> OffsetFetchRespo
     }
 }
 
-/// The same for one of several groups.
+/// Builds the response entry for one of several groups.
 pub(super) fn group<'a>(
     name: &'a str,
     result: Result<&'a Vec<TopicOffsets>, &GroupError>,
@@ -187,7 +187,7 @@ pub(super) fn group<'a>(
     }
 }
 
-/// Why a client is not told an offset.
+/// Returns the error that replaces an offset in the response, if any.
 fn refusal(offsets: &TopicOffsets, index: PartitionIndex, is_hidden: bool) -> Option<KafkaError> {
     if is_hidden {
         Some(DENIED)
@@ -196,7 +196,7 @@ fn refusal(offsets: &TopicOffsets, index: PartitionIndex, is_hidden: bool) -> Op
     }
 }
 
-/// Offset, leader epoch and metadata, -1 where nothing was committed, and what is wrong.
+/// Returns the offset, leader epoch and metadata (-1 if nothing was committed), and the error code.
 fn told(committed: Option<&Committed>, refusal: Option<KafkaError>) -> ((i64, i32, &str), KafkaError) {
     match committed.filter(|_| refusal.is_none()) {
         None => ((-1, -1, ""), refusal.unwrap_or(KafkaError::None)),

@@ -1,4 +1,4 @@
-//! OffsetForLeaderEpoch: where a leader epoch ends, so that consumers notice a log that was cut behind them (KIP-320).
+//! OffsetForLeaderEpoch: returns the end offset of a leader epoch, so that consumers can detect log truncation (KIP-320).
 
 use ringmain_shard::effect::Effects;
 use ringmain_wire::ids::LeaderEpoch;

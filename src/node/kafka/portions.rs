@@ -1,6 +1,7 @@
-//! Produce requests with more batches than a store takes at once: they go in portion by portion, and one answer follows.
+//! Splits produce requests that exceed what the store accepts at once into chunks. The chunks are appended one after another, followed by a
+//! single response.
 //!
-//! Meanwhile the frame stays where it was received, and is counted there. What its client has sent behind it waits.
+//! Meanwhile the frame stays in the receive buffer and is accounted for there. Later requests on the same connection wait.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -25,50 +26,50 @@ use crate::host::mail::Mail;
 use crate::host::stages::ProduceTimes;
 use crate::hot::host::push_back;
 
-/// Bytes of batches that go in at once, unless a single one is larger: as many as a native client may send at once.
+/// Maximum bytes of batches in a chunk, unless a single batch is larger. Equals the most that a native client may send at once.
 const PORTION_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Portions that begin later than this after the first do not wait for room any more. Each may wait for some seconds, and clients wait
-/// for half a minute for the answer to all of them.
+/// Chunks that start later than this after the first no longer wait for capacity. Each chunk may wait a few seconds, and clients wait only
+/// half a minute for the whole response.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// The requests of one shard's clients that are under way so.
+/// The chunked produce requests in progress on one shard.
 #[derive(Debug, Default)]
 pub(crate) struct Portions {
     requests: BTreeMap<ConnectionId, Portioned>,
-    /// Connections with a portion that is settled, and since when it is, until the next one begins.
+    /// Connections whose current chunk has completed, with the completion time. An entry stays until the next chunk starts.
     settled: VecDeque<(Mono, ConnectionId)>,
 }
 
-/// The request at the front of what a connection has received.
+/// A chunked request, which is at the front of its connection's receive buffer.
 #[derive(Debug)]
 struct Portioned {
     topics: Topics,
     acks: Acks,
-    /// Where its answer goes; nowhere with [`Acks::None`]. Its connection does not close before it is there.
+    /// The response slot, or `None` with [`Acks::None`]. The connection does not close before the slot is filled.
     answer: Option<AnswerKey>,
     version: i16,
     correlation_id: i32,
     began: Mono,
-    /// Of the portions that are settled.
+    /// The results of the completed chunks.
     results: Vec<ProducedPart>,
-    /// The next one is on its way.
+    /// A chunk is in flight.
     is_under_way: bool,
 }
 
 impl Portions {
-    /// Whether the next request of `connection` goes in by portions, and was looked at before.
+    /// Returns whether the next request of `connection` is a chunked request that has already been started.
     pub(super) fn has_begun(&self, connection: ConnectionId) -> bool {
         self.requests.contains_key(&connection)
     }
 
-    /// Whether the request of `connection` has had its time to wait for room.
+    /// Returns whether the request of `connection` has used up its time to wait for capacity.
     pub(crate) fn has_waited(&self, now: Mono, connection: ConnectionId) -> bool {
         self.requests.get(&connection).is_some_and(|request| now >= request.began + PATIENCE)
     }
 
-    /// All batches of a portion are settled.
+    /// Records that all batches of a chunk have completed.
     pub(crate) fn handle_settled(&mut self, now: Mono, connection: ConnectionId, parts: Vec<ProducedPart>) {
-        // Its client may have gone meanwhile.
+        // The client may have disconnected in the meantime.
         if let Some(request) = self.requests.get_mut(&connection) {
             request.results.extend(parts);
             request.is_under_way = false;
@@ -76,23 +77,23 @@ impl Portions {
         }
     }
 
-    /// `connection` has closed.
+    /// Drops the request of `connection`, which has closed.
     pub(crate) fn forget(&mut self, connection: ConnectionId) {
         self.requests.remove(&connection);
     }
 
-    /// Since when a next portion can begin: at once.
+    /// Returns the time since which a next chunk has been ready to start, so the deadline is always due.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         self.settled.front().map(|&(since, _)| since)
     }
 }
 
-/// Lets the next portions in, where those before them are settled.
+/// Starts the next chunk of each request whose previous chunk has completed.
 pub(crate) fn resume_portions(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
     while let Some((_, id)) = host.kafka_work.portions.settled.pop_front() {
         host.resume_connection(now, id, effects);
     }
-    // Nothing more is read from these, as when the node stops. Their clients are told what is in, or would send that again too.
+    // These connections are no longer read, e.g. during shutdown. Report what was appended, or their clients would resend that too.
     let is_closing = |id: &ConnectionId| {
         host.clients.connections.get(id).is_some_and(|found| found.phase() == Phase::Closing)
     };
@@ -103,7 +104,7 @@ pub(crate) fn resume_portions(host: &mut ShardHost, now: Now, effects: &mut Effe
     }
 }
 
-/// Whether these batches are too many to go in at once.
+/// Returns whether these batches are too large to be appended at once.
 pub(super) fn needs_portions(state: &ShardState, parts: &[ProducePart<'_>]) -> bool {
     first_portion(parts, portion_bytes_max(state)).len() < parts.len()
 }
@@ -119,7 +120,7 @@ pub(super) fn begin_portions(host: &mut ShardHost, asked: &Asked<'_>, topics: To
     host.kafka_work.portions.requests.insert(id, request);
 }
 
-/// Lets the next portion of a request in if the one before it is settled, and answers behind the last.
+/// Starts the next chunk of a request if the previous one has completed, and responds after the last one.
 pub(super) fn produce_portions(
     host: &mut ShardHost,
     asked: &Asked<'_>,
@@ -138,11 +139,11 @@ pub(super) fn produce_portions(
         if portion.is_empty() {
             break;
         }
-        // All of it may be settled before this returns.
+        // Set this first: the whole chunk may complete before `produce` returns.
         begun.is_under_way = true;
         let flow = host.produce(asked.now, asked.from, None, acks, portion.iter().copied(), effects);
         if flow == Flow::Wait {
-            // For room: nothing of it is on its way.
+            // The chunk is waiting for capacity, so none of it is in flight.
             host.kafka_work.portions.requests.entry(id).and_modify(|begun| begun.is_under_way = false);
             return Flow::Wait;
         }
@@ -153,7 +154,7 @@ pub(super) fn produce_portions(
     Flow::Next
 }
 
-/// Tells what became of the batches. What has not gone in by now never will.
+/// Responds with the results of the batches. Batches that have not been appended by now never will be.
 fn answer_portions(host: &mut ShardHost, now: Mono, id: ConnectionId) {
     let Some(request) = host.kafka_work.portions.requests.remove(&id) else { return };
     let Portioned { topics, answer, version, correlation_id, mut results, .. } = request;
@@ -179,7 +180,7 @@ fn portion_bytes_max(state: &ShardState) -> usize {
     PORTION_BYTES_MAX.min(state.store.room_bytes_max())
 }
 
-/// As many of these batches as go in at once; one at least, if there is one.
+/// Returns the leading batches that fit into one chunk: at least one, unless there are none.
 fn first_portion<'p, 'a>(parts: &'p [ProducePart<'a>], bytes_max: usize) -> &'p [ProducePart<'a>] {
     let mut bytes = 0;
     let fits = |part: &&ProducePart<'_>| {

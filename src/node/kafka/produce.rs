@@ -1,4 +1,4 @@
-//! Produce: one batch a partition, as its client made it.
+//! Produce: appends one batch per partition, as the client built it.
 
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::ConnectionId;
@@ -33,11 +33,11 @@ use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::transactions::Sender;
 
-/// From this version on batches may be compressed with zstd: consumers of before cannot read them (KIP-110).
+/// From this version on, batches may be compressed with zstd, which older consumers cannot read (KIP-110).
 const VERSION_OF_ZSTD: i16 = 7;
-/// From this one on a producer can be told to abort its transaction and go on,
+/// From this version on, a producer can be told to abort its transaction and continue.
 const VERSION_OF_ABORTING: i16 = 11;
-/// and from this one on a batch makes its partition belong to the transaction (KIP-890).
+/// From this version on, a batch implicitly adds its partition to the transaction (KIP-890).
 pub(super) const VERSION_OF_ENROLLING: i16 = 12;
 
 pub(super) fn kafka_produce(
@@ -99,7 +99,7 @@ pub(super) fn kafka_produce(
     Ok(flow)
 }
 
-/// What is refused before its partition's shard hears of it is not to be overtaken by what its producer has sent behind it.
+/// Ensures that a batch rejected before it reaches its partition's shard is not overtaken by later batches of the same producer.
 fn keep_order(data: &mut DataPath, asked: &Asked<'_>, topics: &mut Topics, request: &ProduceRequest<'_>) {
     let parts = request
         .topic_data
@@ -114,9 +114,9 @@ fn keep_order(data: &mut DataPath, asked: &Asked<'_>, topics: &mut Topics, reque
     }
 }
 
-/// Nothing is left to be appended.
+/// Completes a request that has no batch left to append.
 fn answer_refused(host: &mut ShardHost, asked: &Asked<'_>, acks: Acks, topics: &Topics) -> Flow {
-    // Another node may lead its partitions since it began to wait for room.
+    // Leadership may have moved to another node since the request began to wait for capacity.
     host.data.congestion.forget(asked.from.connection);
     host.charge_produced(asked.now.mono, asked.from.connection, asked.body.len());
     if acks != Acks::None {
@@ -129,12 +129,12 @@ fn answer_refused(host: &mut ShardHost, asked: &Asked<'_>, acks: Acks, topics: &
     Flow::Next
 }
 
-/// Nobody would be told: the client notices the lost connection and refreshes its metadata, as with Kafka.
+/// Closes the connection after an error that no response can report. As with Kafka, the client notices and refreshes its metadata.
 pub(super) fn close_for_refused(clients: &mut Clients, id: ConnectionId) {
     clients.connections.entry(id).and_modify(Connection::close);
 }
 
-/// Its producer, if a request names a transactional id.
+/// Returns the transactional producer, if the request has a transactional id.
 pub(super) fn sender_of(asked: &Asked<'_>, request: &ProduceRequest<'_>) -> Option<Sender> {
     let version = asked.header.version;
     request.transactional_id.map(|id| Sender {
@@ -144,7 +144,7 @@ pub(super) fn sender_of(asked: &Asked<'_>, request: &ProduceRequest<'_>) -> Opti
     })
 }
 
-/// The batches of a request, but for those that are refused already.
+/// Returns the batches of a request that have not been rejected.
 pub(super) fn accepted_parts<'a>(
     topics: &Topics,
     request: &ProduceRequest<'a>,

@@ -1,4 +1,5 @@
-//! What is served, in which versions, to whom, by whom, and whether it is audited: one row an API. ApiVersions tells nothing else.
+//! The table of supported APIs. Each row has the versions, the required ACLs, the handler and whether the API is audited. ApiVersions
+//! advertises nothing else.
 
 use core::ops::RangeInclusive;
 
@@ -61,19 +62,19 @@ use crate::host::mail::Mail;
 
 type Handler = fn(&mut ShardHost, &Asked<'_>, &mut Effects<Mail>) -> Result<Flow, Closing>;
 
-/// An API that is served.
+/// A supported API.
 pub(super) struct Row {
     pub(super) api: Api,
-    /// Those of Kafka 4.1, unless a comment says why not.
+    /// The versions of Kafka 4.1, unless a comment on the row explains a difference.
     pub(super) versions: RangeInclusive<i16>,
     pub(super) needs: Needs,
     impact: Impact,
     pub(super) handle: Handler,
 }
 
-/// All of them, by key.
+/// All supported APIs, ordered by API key.
 pub(super) const ROWS: &[Row] = &[
-    // Version 13 goes by topic ids.
+    // Version 13 uses topic ids.
     Row {
         api: Api::Produce,
         versions: 3..=12,
@@ -102,7 +103,7 @@ pub(super) const ROWS: &[Row] = &[
         impact: Audited,
         handle: metadata::kafka_metadata,
     },
-    // From version 10 on they go by topic ids.
+    // From version 10 on, OffsetCommit and OffsetFetch use topic ids.
     Row {
         api: Api::OffsetCommit,
         versions: 2..=9,
@@ -159,7 +160,7 @@ pub(super) const ROWS: &[Row] = &[
         impact: ReadOnly,
         handle: describe_groups::kafka_describe_groups,
     },
-    // Who may describe the cluster sees all groups.
+    // A client that may describe the cluster sees all groups.
     Row {
         api: Api::ListGroups,
         versions: 0..=5,
@@ -203,7 +204,7 @@ pub(super) const ROWS: &[Row] = &[
         impact: Audited,
         handle: delete_records::kafka_delete_records,
     },
-    // Write on any topic at all, or IdempotentWrite of the cluster, is enough.
+    // Write on any topic, or IdempotentWrite on the cluster, is sufficient.
     Row {
         api: Api::InitProducerId,
         versions: 0..=5,
@@ -218,7 +219,7 @@ pub(super) const ROWS: &[Row] = &[
         impact: ReadOnly,
         handle: offset_for_leader_epoch::kafka_offset_for_leader_epoch,
     },
-    // Later versions are for Kafka's brokers among themselves.
+    // Later versions are only used between Kafka brokers.
     Row {
         api: Api::AddPartitionsToTxn,
         versions: 0..=3,
@@ -240,7 +241,7 @@ pub(super) const ROWS: &[Row] = &[
         impact: Traffic,
         handle: end_txn::kafka_end_txn,
     },
-    // ClusterAction of the cluster is enough, too.
+    // ClusterAction on the cluster is also sufficient.
     Row {
         api: Api::WriteTxnMarkers,
         versions: 1..=1,
@@ -453,7 +454,7 @@ pub(super) const ROWS: &[Row] = &[
     },
 ];
 
-// An API that needs a permission to change something does not compile unless it is audited.
+// Compile-time check: every API that requires a mutating ACL must be audited.
 const _: () = {
     let mut index = 0;
     while index < ROWS.len() {
@@ -465,7 +466,7 @@ const _: () = {
     }
 };
 
-/// The row of an API, if it is served.
+/// Returns the row of an API, if it is supported.
 pub(super) fn find(api: Api) -> Option<&'static Row> {
     ROWS.iter().find(|row| row.api == api)
 }

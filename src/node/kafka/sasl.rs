@@ -1,6 +1,6 @@
-//! SaslHandshake and SaslAuthenticate: Kafka clients say who they are.
+//! SaslHandshake and SaslAuthenticate: authentication of Kafka clients.
 //!
-//! With version 0 of the handshake, the messages of the login come as they are, each behind its length.
+//! With version 0 of the handshake, the SASL messages are sent raw, each with a length prefix.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use ringmain_access::login::{Demand, Step, Way};
@@ -21,15 +21,15 @@ use crate::host::mail::Mail;
 use crate::host::requester::Requester;
 use crate::host::{ShardHost, reply};
 
-/// What every client is told whose login fails, whatever is wrong.
+/// The message for every failed authentication, whatever the cause.
 const FAILED: &str = "Authentication failed: Invalid username or password";
 
-/// Whether it is served to those who have to log in.
+/// Returns whether an API is served to clients that have not authenticated yet.
 pub(super) const fn is_for_strangers(api: Api) -> bool {
     matches!(api, Api::ApiVersions) || is_of_logins(api)
 }
 
-/// Whether it is only there where clients can log in.
+/// Returns whether an API exists only if authentication is enabled.
 pub(super) const fn is_of_logins(api: Api) -> bool {
     matches!(api, Api::SaslHandshake | Api::SaslAuthenticate)
 }
@@ -104,7 +104,7 @@ pub(super) fn kafka_sasl_authenticate(
             host.check_password(asked.from, asked.keep(Kept::Login { is_bare: false }), check, effects);
             Ok(Flow::Next)
         }
-        // Clients come back when nobody answers, and give up for good on a refusal.
+        // Clients reconnect if they get no response, but fail permanently if they are rejected.
         Err(Refusal::NotNow) => Err(Closing::NotLoggedIn),
         Err(_) => {
             let flow = respond(&mut host.clients, asked, &refused());
@@ -114,14 +114,14 @@ pub(super) fn kafka_sasl_authenticate(
     }
 }
 
-/// What a client is told that has logged in: also when it has to do so again.
+/// Builds the response to a successful authentication, including when the client has to re-authenticate.
 fn authenticated_response<'a>(access: &AccessControl, auth_bytes: &'a [u8]) -> SaslAuthenticateResponse<'a> {
     let lifetime = access.login_desk.logins.lifetime.unwrap_or_default();
     let session_lifetime_ms = i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX);
     SaslAuthenticateResponse { auth_bytes, session_lifetime_ms, ..Default::default() }
 }
 
-/// A message of a login without a request around it.
+/// Handles a raw SASL message that is not wrapped in a Kafka request.
 pub(super) fn handle_bare_sasl(
     host: &mut ShardHost,
     now: Mono,
@@ -137,7 +137,7 @@ pub(super) fn handle_bare_sasl(
             host.check_password(from, reply::Form::Kafka(form), check, effects);
             return Flow::Next;
         }
-        // There is no way to say it.
+        // Raw SASL has no way to report an error.
         Err(_) => {
             host.clients.connections.entry(from.connection).and_modify(Connection::close);
             return Flow::Next;
@@ -147,7 +147,7 @@ pub(super) fn handle_bare_sasl(
     Flow::Next
 }
 
-/// A password that was sent as it is has been checked.
+/// Responds once a plaintext password has been verified.
 pub(crate) fn answer_kafka_login(
     host: &mut ShardHost,
     now: Mono,
@@ -162,7 +162,7 @@ pub(crate) fn answer_kafka_login(
         Err(refusal) if !is_bare && refusal != Refusal::NotNow => {
             host.clients.answer_own(key, form.encode(&refused()));
         }
-        // There is no way to say it, or nothing to say.
+        // Either raw SASL cannot report the error, or the failure is temporary and gets no response.
         Err(_) => host.answer(key, Vec::new()),
     }
     if known.is_err() {
@@ -178,7 +178,7 @@ fn refused() -> SaslAuthenticateResponse<'static> {
     }
 }
 
-/// A message behind its length.
+/// Prefixes a message with its length.
 fn bare(message: &[u8]) -> Bytes {
     let mut bytes = BytesMut::with_capacity(4 + message.len());
     bytes.put_u32(u32::try_from(message.len()).expect("messages are short"));

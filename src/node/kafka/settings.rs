@@ -1,4 +1,4 @@
-//! What Kafka clients are told about this broker, and what they may cause.
+//! Settings for Kafka clients: what this broker advertises and whether topics are auto-created.
 
 use ringmain_shard::event::Listener;
 
@@ -12,23 +12,23 @@ use crate::host::requester::Requester;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct KafkaSettings {
-    /// The port that all shards share; 0 where no Kafka clients are served.
+    /// The port that all shards share, or 0 if Kafka clients are not served.
     pub port: u16,
-    /// The host that clients are told to use; by default the address that they have dialled.
+    /// The host advertised to clients. Defaults to the address that they connected to.
     pub advertised_host: Option<String>,
-    /// The port that they are told to use; by default the one that the shards share.
+    /// The port advertised to clients. Defaults to the port that the shards share.
     pub advertised_port: Option<u16>,
-    /// Where the data lives, as clients are told.
+    /// The data directory, as reported to clients.
     pub data_dir: String,
-    /// Whether a topic comes into being when a client asks for it (`auto.create.topics.enable`).
+    /// Whether a topic is created when a client requests its metadata (`auto.create.topics.enable`).
     pub auto_create_topics: bool,
-    /// Partitions of a topic for which nobody says how many (`num.partitions`).
+    /// The default number of partitions of a topic (`num.partitions`).
     pub partitions: u32,
-    /// The one address of its host at which it listens, if it does at one only.
+    /// The address that the listener is bound to, if it is bound to a single one.
     pub bound_host: Option<String>,
-    /// What is known of the disk that the data lies on.
+    /// The total and free space of the data disk.
     pub disk: DiskRoom,
-    /// Where those connect that encrypt, if they are served: port, advertised host and advertised port.
+    /// The TLS listener, if enabled: its port, advertised host and advertised port.
     pub tls: Option<Box<Self>>,
 }
 
@@ -49,13 +49,13 @@ impl Default for KafkaSettings {
 }
 
 impl KafkaSettings {
-    /// The host at which alone a listener is reached.
+    /// Returns the address that a listener is bound to, if it is bound to a single one.
     pub(crate) fn bound_at(&self, listener: Listener) -> Option<&str> {
         if listener == Listener::KafkaTls { self.tls.as_deref()? } else { self }.bound_host.as_deref()
     }
 
-    /// Where clients of a listener are told to connect: a host, if that is not the one which they have dialled, and a port, which is 0
-    /// where none are served.
+    /// Returns the advertised host and port of a listener. The host is `None` if clients should keep the one they connected to. The port is
+    /// 0 if the listener is disabled.
     pub(crate) fn told_at(&self, listener: Listener) -> (Option<&str>, u16) {
         let found = if listener == Listener::KafkaTls { self.tls.as_deref() } else { Some(self) };
         let Some(Self { port, advertised_host, advertised_port, .. }) = found else { return (None, 0) };
@@ -72,27 +72,27 @@ impl ShardHost {
     }
 }
 
-/// Names this cluster, as Kafka writes it.
+/// Returns the cluster id in Kafka's format.
 pub(super) fn kafka_cluster_id(state: &ShardState) -> String {
-    // A node has the id of a cluster that it has joined from that one's metadata.
+    // A node that has joined a cluster takes the id from that cluster's metadata.
     uuid(&state.catalog.cluster().unwrap_or(state.identity.cluster_id))
 }
 
-/// This node, as Kafka numbers it.
+/// Returns this node's Kafka broker id.
 pub(super) fn kafka_node_id(state: &ShardState) -> i32 {
     broker_id(state.identity.node)
 }
 
-/// From where a client speaks, as Kafka tells it of members of groups.
+/// Returns a client's address as Kafka reports it for group members.
 pub(super) fn client_host(from: &Requester) -> String {
     from.address().map_or_else(String::new, |address| format!("/{address}"))
 }
 
-/// 16 bytes in 22 characters of URL-safe Base64: Kafka's form of a UUID.
+/// Formats 16 bytes as a Kafka UUID: 22 characters of URL-safe Base64.
 pub(super) fn uuid(id: &[u8; 16]) -> String {
     const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     let number = u128::from_be_bytes(*id);
-    // 21 digits of 6 bits, and the last 2 bits in front of 4 zeroes.
+    // 21 digits of 6 bits, then the last 2 bits padded with 4 zero bits.
     let digits = (0..21).map(|place| number >> (122 - 6 * place)).chain([number << 4]);
     digits.map(|digit| char::from(DIGITS[(digit & 63) as usize])).collect()
 }

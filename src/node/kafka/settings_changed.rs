@@ -1,4 +1,4 @@
-//! Changes of settings, as both of Kafka's requests for them have it: some of those of a topic or a group, or all of them.
+//! Logic shared by AlterConfigs and IncrementalAlterConfigs: changes some or all settings of a topic or group.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,24 +17,24 @@ use super::errors::{Refused, code_of_decision};
 use super::settings_told::{DescribedSetting, Kind, default_of, is_known, of_topic, read_value};
 use super::throttles;
 
-/// What is to become of one setting.
+/// A change to one setting.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Change<'a> {
     Set(&'a str),
-    /// Back to its default.
+    /// Resets the setting to its default.
     Unset,
-    /// These belong to the list,
+    /// Adds these values to the list.
     Append(&'a str),
-    /// or do not.
+    /// Removes these values from the list.
     Subtract(&'a str),
-    /// The request gives no value where there has to be one.
+    /// The operation requires a value, but the request has none.
     WithoutValue,
-    /// An operation that there is not, by its number.
+    /// An unknown operation, with its number.
     Unknown(i8),
 }
 
 impl Change<'_> {
-    /// The same where the request gives no value.
+    /// Returns what this change becomes if the request has no value for it.
     pub(super) const fn without_value(self) -> Self {
         match self {
             Self::Unset | Self::Unknown(_) => self,
@@ -43,12 +43,12 @@ impl Change<'_> {
     }
 }
 
-/// What has settings, and those that a request names.
+/// A resource and the changes requested for its settings.
 pub(super) struct Wanted<'a> {
     pub(super) kind: i8,
     pub(super) name: &'a str,
     pub(super) changes: Vec<(&'a str, Change<'a>)>,
-    /// All others go back to their defaults.
+    /// All other settings are reset to their defaults.
     pub(super) replaces_all: bool,
 }
 
@@ -60,12 +60,12 @@ pub(super) struct Changing(Vec<Altered>);
 struct Altered {
     kind: i8,
     name: String,
-    /// What the controller decides on; nothing where there is nothing to change.
+    /// The command for the controller, or `None` if there is nothing to change.
     wanted: Result<Option<Command>, Refused>,
 }
 
 impl Changing {
-    /// Looks at what a request wants.
+    /// Validates the requested changes and converts them to commands.
     pub(super) fn of<'a>(
         catalog: &Catalog,
         wanted: impl Iterator<Item = Wanted<'a>>,
@@ -86,7 +86,7 @@ impl Changing {
                 if !validate_only {
                     return Ok(change);
                 }
-                // What is only to be checked never gets to the controller.
+                // Validate-only requests never reach the controller.
                 let checked = match change {
                     Some(Command::Alter(change)) => check_alter(catalog, &change),
                     _ => Ok(()),
@@ -100,18 +100,18 @@ impl Changing {
         Self(wanted.iter().map(resource).collect())
     }
 
-    /// The same with other reasons for what was refused.
+    /// Maps the error of each rejected resource through `reason`.
     pub(super) fn refused_as(self, reason: impl Fn(Refused) -> Refused) -> Self {
         let resource = |resource: Altered| Altered { wanted: resource.wanted.map_err(&reason), ..resource };
         Self(self.0.into_iter().map(resource).collect())
     }
 
-    /// What the controller is to decide on.
+    /// Returns the commands to send to the controller.
     pub(super) fn commands<C: FromIterator<Command>>(&self) -> C {
         self.0.iter().filter_map(|resource| resource.wanted.as_ref().ok()?.clone()).collect()
     }
 
-    /// What became of each, once the controller has decided.
+    /// Returns the result for each resource, given the controller's decisions.
     pub(super) fn responses(&self, decisions: Vec<Decision>) -> Vec<AlterConfigsResourceResponse<'static>> {
         let mut decisions = decisions.into_iter();
         let response = |Altered { kind, name, wanted }: &Altered| {
@@ -153,7 +153,7 @@ impl Wanted<'_> {
         Ok(alter?.map(Command::Alter))
     }
 
-    /// What the settings become is up to the controller: here they may be older than what others have been told since.
+    /// Builds the change to a topic. The controller computes the resulting settings, because the local ones may be stale.
     fn change_topic(&self, topic: &Topic) -> Result<Option<AlterTopic>, Refused> {
         self.check()?;
         let told = of_topic(&topic.configs);
@@ -180,7 +180,7 @@ impl Wanted<'_> {
         Ok(is_change.then(|| AlterTopic { name: topic.name.clone(), set, unset, lists, replaces_all }))
     }
 
-    /// A group need not be there.
+    /// Builds the change to a group, which need not exist.
     fn change_group(&self, catalog: &Catalog) -> Result<Option<AlterTopic>, Refused> {
         if self.name.is_empty() {
             return Err(refuse(KafkaError::InvalidRequest, "Default group resources are not allowed."));
@@ -210,7 +210,7 @@ impl Wanted<'_> {
             let others = GROUP_SETTINGS.iter().filter(|setting| !is_named(setting.key));
             unset.extend(others.map(|setting| stored_key(setting.key, self.name)));
         }
-        // Where nobody has settings, none have to go.
+        // Without the offsets topic no group has settings, so there is nothing to unset.
         let is_change = !set.is_empty() || !unset.is_empty() && catalog.by_name(OFFSETS_TOPIC).is_some();
         Ok(is_change.then(|| AlterTopic {
             name: OFFSETS_TOPIC.to_owned(),
@@ -220,7 +220,7 @@ impl Wanted<'_> {
         }))
     }
 
-    /// What cannot be, whatever it is about.
+    /// Rejects changes that are invalid for any type of resource.
     fn check(&self) -> Result<(), Refused> {
         let mut named = BTreeSet::new();
         self.changes.iter().try_for_each(|&(key, change)| match change {

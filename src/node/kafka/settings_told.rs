@@ -1,5 +1,5 @@
-//! Settings of topics, groups and of this broker as Kafka's tools expect them: every key, with its type, where its value comes from,
-//! and which setting of the broker gives the default.
+//! Describes the settings of topics, groups and this broker as Kafka's tools expect: every key with its type, the source of its value, and
+//! the broker setting that provides its default.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -13,25 +13,25 @@ use ringmain_wire::kafka::describe_configs::{DescribeConfigsResourceResult, Desc
 
 use super::errors::Refused;
 
-/// Longest value that a message repeats.
+/// Maximum length of a value that is quoted in an error message.
 const VALUE_BYTES_TOLD_MAX: usize = 64;
 
-/// Where a value comes from, in Kafka's numbers.
+/// The source of a value, with Kafka's numbering.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub(super) enum Source {
     Topic = 1,
-    /// Set for this broker while it runs.
+    /// Set for this broker at runtime.
     DynamicBroker = 2,
-    /// A default of the whole cluster.
+    /// A cluster-wide default.
     Cluster = 3,
-    /// What this broker was started with.
+    /// Set when this broker was started.
     Broker = 4,
     Default = 5,
     Group = 8,
 }
 
-/// The type of a value, in Kafka's numbers.
+/// The type of a value, with Kafka's numbering.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub(super) enum Kind {
@@ -44,7 +44,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    /// What Kafka says of a value that is not of this type.
+    /// Returns Kafka's error message if `value` is not of this type.
     fn problem(self, value: &str) -> Option<&'static str> {
         let (is_one, problem) = match self {
             Self::Boolean => (
@@ -59,7 +59,7 @@ impl Kind {
         (!is_one).then_some(problem)
     }
 
-    /// A value of this type as it is printed.
+    /// Returns a value of this type in canonical form.
     pub(super) fn plain(self, value: &str) -> Cow<'_, str> {
         let value = trim(value);
         let number = if matches!(self, Self::Int | Self::Long) { value.parse::<i64>().ok() } else { None };
@@ -79,16 +79,16 @@ pub(super) struct DescribedSetting<'a> {
     pub(super) source: Source,
     pub(super) read_only: bool,
     about: &'static str,
-    /// Keys that could give the value, with what they say, the strongest first.
+    /// The keys that could provide the value, with their values, highest precedence first.
     synonyms: Vec<(Cow<'a, str>, Cow<'a, str>, Source)>,
 }
 
-/// A setting of topics.
+/// The definition of a topic setting.
 struct Known {
     key: &'static str,
     kind: Kind,
     default: &'static str,
-    /// The setting of a broker that gives the default.
+    /// The broker setting that provides the default.
     broker_key: Option<&'static str>,
     about: &'static str,
 }
@@ -103,18 +103,18 @@ const fn known(
     Known { key, kind, default, broker_key, about }
 }
 
-/// Those of Kafka 4.3 in the order in which it tells them, as its tools print some as they come. The defaults are Kafka's own but for
+/// The topic settings of Kafka 4.3, in Kafka's order, because its tools print some unsorted. The defaults are Kafka's, except for
 /// `message.timestamp.after.max.ms`.
 #[rustfmt::skip]
 const TOPIC_SETTINGS: &[Known] = &[
-    known("compression.type", Kind::Text, "producer", Some("compression.type"), "How batches are compressed; producer keeps them as they come."),
+    known("compression.type", Kind::Text, "producer", Some("compression.type"), "How batches are compressed; producer keeps the producer's compression."),
     known("remote.log.delete.on.disable", Kind::Boolean, "false", None, "Whether records in remote storage are deleted when remote storage is switched off."),
     known("leader.replication.throttled.replicas", Kind::List, "", None, "Replicas whose leader sends to them at a limited rate."),
     known("remote.storage.enable", Kind::Boolean, "false", None, "Whether old records are moved to remote storage."),
-    known("min.insync.replicas", Kind::Int, "1", Some("min.insync.replicas"), "Replicas that need to have a record before acks=all is answered."),
+    known("min.insync.replicas", Kind::Int, "1", Some("min.insync.replicas"), "Replicas that must have a record before acks=all is acknowledged."),
     known("segment.jitter.ms", Kind::Long, "0", None, "Random time by which segments are closed earlier, so that not all are closed at once."),
     known("remote.log.copy.disable", Kind::Boolean, "false", None, "Whether nothing more is copied to remote storage."),
-    known("local.retention.ms", Kind::Long, "-2", Some("log.local.retention.ms"), "With remote storage, how long records are also kept here."),
+    known("local.retention.ms", Kind::Long, "-2", Some("log.local.retention.ms"), "With remote storage, how long records are also kept locally."),
     known("cleanup.policy", Kind::List, "delete", Some("log.cleanup.policy"), "Whether old records are deleted, compacted, or both."),
     known("flush.ms", Kind::Long, "9223372036854775807", None, "Time after which records are synced; unset, they are synced before they are acknowledged."),
     known("follower.replication.throttled.replicas", Kind::List, "", None, "Replicas that fetch from their leader at a limited rate."),
@@ -128,23 +128,23 @@ const TOPIC_SETTINGS: &[Known] = &[
     known("file.delete.delay.ms", Kind::Long, "60000", Some("log.segment.delete.delay.ms"), "How long files are kept after they were deleted."),
     known("max.message.bytes", Kind::Int, "1048588", Some("message.max.bytes"), "Largest batch in bytes."),
     known("min.compaction.lag.ms", Kind::Long, "0", Some("log.cleaner.min.compaction.lag.ms"), "Age below which records are not compacted."),
-    known("message.timestamp.type", Kind::Text, "CreateTime", Some("log.message.timestamp.type"), "Whether records have the time of their producer or that of the broker."),
-    known("local.retention.bytes", Kind::Long, "-2", Some("log.local.retention.bytes"), "With remote storage, bytes of a partition that are also kept here."),
+    known("message.timestamp.type", Kind::Text, "CreateTime", Some("log.message.timestamp.type"), "Whether record timestamps are set by the producer or by the broker."),
+    known("local.retention.bytes", Kind::Long, "-2", Some("log.local.retention.bytes"), "With remote storage, bytes of a partition that are also kept locally."),
     known("preallocate", Kind::Boolean, "false", Some("log.preallocate"), "Whether segment files are allocated in full when they are created."),
     known("index.interval.bytes", Kind::Int, "4096", Some("log.index.interval.bytes"), "Bytes between two entries of an index."),
-    known("min.cleanable.dirty.ratio", Kind::Double, "0.5", Some("log.cleaner.min.cleanable.ratio"), "Part of a partition that has to be uncompacted before it is compacted."),
+    known("min.cleanable.dirty.ratio", Kind::Double, "0.5", Some("log.cleaner.min.cleanable.ratio"), "Fraction of a partition that has to be uncompacted before it is compacted."),
     known("unclean.leader.election.enable", Kind::Boolean, "false", Some("unclean.leader.election.enable"), "Whether a replica that is not in sync may become the leader."),
     known("retention.bytes", Kind::Long, "-1", Some("log.retention.bytes"), "Size of a partition above which its oldest records are deleted."),
     known("delete.retention.ms", Kind::Long, "86400000", Some("log.cleaner.delete.retention.ms"), "How long records without a value are kept in compacted topics."),
     known("message.timestamp.after.max.ms", Kind::Long, "9223372036854775807", Some("log.message.timestamp.after.max.ms"), "How far ahead of the broker's clock records may be."),
     known("message.timestamp.before.max.ms", Kind::Long, "9223372036854775807", Some("log.message.timestamp.before.max.ms"), "How far behind the broker's clock records may be."),
     known("segment.ms", Kind::Long, "604800000", None, "Age at which a segment is closed."),
-    known("segment.index.bytes", Kind::Int, "10485760", Some("log.index.size.max.bytes"), "Largest index."),
+    known("segment.index.bytes", Kind::Int, "10485760", Some("log.index.size.max.bytes"), "Maximum size of an index."),
     known(INTERNAL_SEGMENT_BYTES, Kind::Int, "", None, "Size of a segment in Kafka's own tests."),
 ];
 
 impl Known {
-    /// Who says the default: as a broker does that was started with the settings of Kafka's distribution.
+    /// Returns the source of the default, as a broker started with the configuration shipped with Kafka would report it.
     fn default_source(&self) -> Source {
         match self.key {
             "segment.bytes" => Source::Broker,
@@ -178,22 +178,22 @@ impl Known {
     }
 }
 
-/// Whether Kafka has a setting of topics under that key.
+/// Returns whether Kafka has a topic setting with this key.
 pub(super) fn is_known(key: &str) -> bool {
     TOPIC_SETTINGS.iter().any(|known| known.key == key)
 }
 
-/// What a topic has that has not set it.
+/// Returns the default value of a topic setting.
 pub(super) fn default_of(key: &str) -> &'static str {
     TOPIC_SETTINGS.iter().find(|known| known.key == key).map_or("", |known| known.default)
 }
 
-/// The value of a topic's setting, as it is kept and told: Kafka takes it with spaces around it, and numbers with a plus sign. One of the
-/// wrong type is refused in Kafka's words, which its tools print. What else is wrong with one, the controller says.
+/// Normalizes the value of a topic setting for storing and reporting. Kafka accepts surrounding spaces and numbers with a plus sign. A
+/// value of the wrong type is rejected with Kafka's message, which its tools print. The controller does all other validation.
 pub(super) fn read_value<'a>(key: &str, value: &'a str) -> Result<Cow<'a, str>, Refused> {
     let normalized = config::normalized(key, value);
     let known = TOPIC_SETTINGS.iter().find(|known| known.key == key);
-    // A long one is not repeated.
+    // Do not quote a long value in an error message.
     let Some(known) = known.filter(|_| normalized.len() <= VALUE_BYTES_TOLD_MAX) else {
         return Ok(normalized);
     };
@@ -204,19 +204,19 @@ pub(super) fn read_value<'a>(key: &str, value: &'a str) -> Result<Cow<'a, str>, 
     Ok(normalized)
 }
 
-/// Without what Java takes for white space.
+/// Trims what Java considers whitespace.
 fn trim(value: &str) -> &str {
     value.trim_matches(|character| character <= ' ')
 }
 
-/// All settings of a topic that has set `configs`.
+/// Describes all settings of a topic whose overrides are `configs`.
 pub(super) fn of_topic(configs: &BTreeMap<String, String>) -> Vec<DescribedSetting<'_>> {
     let is_listed = |known: &&Known| known.key != INTERNAL_SEGMENT_BYTES || configs.contains_key(known.key);
     let known = TOPIC_SETTINGS
         .iter()
         .filter(is_listed)
         .map(|known| known.tell(configs.get(known.key).map(String::as_str)));
-    // Those of another version.
+    // Keys set by another version of the broker.
     let foreign = configs.iter().filter(|(key, _)| !is_known(key)).map(|(key, value)| DescribedSetting {
         key: key.into(),
         value: value.into(),
@@ -229,7 +229,7 @@ pub(super) fn of_topic(configs: &BTreeMap<String, String>) -> Vec<DescribedSetti
     known.chain(foreign).collect()
 }
 
-/// A setting of a consumer group that has set it to that, or follows the `settings` of all groups.
+/// Describes a consumer group setting. Its value is `set` if the group overrides it, and otherwise comes from the broker-wide `settings`.
 pub(super) fn of_group<'a>(
     setting: &GroupSetting,
     set: Option<&'a str>,
@@ -255,7 +255,7 @@ pub(super) fn of_group<'a>(
     }
 }
 
-/// What this broker was started with, as far as Kafka has a key for it, and what gives topics their defaults.
+/// Describes the broker's startup settings that have a Kafka key, and the settings that provide topic defaults.
 pub(super) fn of_broker<'a>(started_with: Vec<(&'a str, Kind, Cow<'a, str>)>) -> Vec<DescribedSetting<'a>> {
     let own = started_with.into_iter().map(|(key, kind, value)| DescribedSetting {
         key: key.into(),
@@ -276,7 +276,7 @@ pub(super) fn of_broker<'a>(started_with: Vec<(&'a str, Kind, Cow<'a, str>)>) ->
 }
 
 impl<'a> DescribedSetting<'a> {
-    /// A number that somebody has set while brokers run.
+    /// Describes a numeric setting that was set at runtime.
     pub(super) fn dynamic(key: &'a str, value: u64, source: Source, about: &'static str) -> Self {
         let (key, value) = (Cow::Borrowed(key), Cow::<str>::Owned(value.to_string()));
         let synonyms = vec![(key.clone(), value.clone(), source)];

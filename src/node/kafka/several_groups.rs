@@ -1,5 +1,5 @@
-//! Requests about several groups: a question for each, and an element of the answer for what comes back. There may be thousands, which are
-//! asked about and told of over many turns.
+//! Handles requests about several groups: sends one coordinator request per group and encodes one response element per result. There may be
+//! thousands of groups, so the work is spread over many event loop iterations.
 
 use core::iter::Enumerate;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -26,13 +26,13 @@ use crate::host::mail::Mail;
 use crate::host::permissions::Judge;
 use crate::host::requester::Requester;
 
-/// What a client wants of each group.
+/// The operation requested for each group.
 #[derive(Debug)]
 pub(super) enum Wish {
     Describe,
     DescribeConsumers,
     Delete,
-    /// All offsets, or where the request says which ones, those: by the place of their group in it.
+    /// Fetches all offsets of a group, unless the map, keyed by the group's position in the request, has a more specific request.
     FetchOffsets(BTreeMap<usize, FetchOffsets>),
 }
 
@@ -40,17 +40,17 @@ pub(super) enum Wish {
 #[derive(Debug)]
 pub(super) struct SeveralGroups {
     wish: Wish,
-    /// Who asks, with which API, and what that needs.
+    /// The client, the API and the ACLs that the API requires.
     from: Requester,
     api: Api,
     needs: Needs,
-    /// Whether the client wants to know what it may do with each.
+    /// Whether the client requested its authorized operations on each group.
     tells_operations: bool,
-    /// Those that are still to be asked about, with their places in the request.
+    /// The groups not yet queried, with their positions in the request.
     groups: Enumerate<IntoIter<String>>,
-    /// One that stands there twice is answered once: an answer may be far longer than the question.
+    /// The groups queried so far. Duplicates are skipped, because a response entry can be far larger than a request entry.
     asked: BTreeSet<String>,
-    /// Those that were asked about and are not told of yet.
+    /// The groups that have been queried but not yet added to the response.
     under_way: VecDeque<UnderWay>,
     told: Written,
 }
@@ -58,11 +58,11 @@ pub(super) struct SeveralGroups {
 #[derive(Debug)]
 struct UnderWay {
     group: String,
-    /// The request says which of its topics are meant.
+    /// The request lists its topics for this group explicitly.
     names_topics: bool,
 }
 
-/// Asks coordinators about each of these groups.
+/// Queries the coordinator of each of these groups.
 pub(super) fn kafka_ask_about_groups(
     host: &mut ShardHost,
     asked: &Asked<'_>,
@@ -142,25 +142,25 @@ impl Form {
         }
     }
 
-    /// The next question, if there is a further group.
+    /// Returns the coordinator request for the next group, if any.
     pub(crate) fn next_group_question(&mut self) -> Option<Request> {
         self.several_groups().next_question()
     }
 
-    /// Why the client may not ask that.
+    /// Returns an error if the client is not authorized for this coordinator request.
     pub(crate) fn refuse_group_question(&self, host: &ShardHost, question: &Request) -> Option<GroupError> {
         let (Kept::SeveralGroups(groups), Some(group)) = (&self.kept, question.group()) else { return None };
         let SeveralGroups { from, api, needs, .. } = &**groups;
         (!has_needed(host, *needs, from, api, Resource::group(group))).then_some(GroupError::NotPermitted)
     }
 
-    /// The next group is told of.
+    /// Adds the next group's result to the response.
     pub(crate) fn tell_of_group(&mut self, answer: &Answer, judge: Judge<'_>) {
         let version = self.version;
         self.several_groups().tell(version, answer, judge);
     }
 
-    /// All groups are told of.
+    /// Encodes the response once all groups have been added.
     pub(crate) fn told_of_groups(mut self) -> Vec<Segment> {
         let Kept::SeveralGroups(groups) = self.take_kept() else {
             unreachable!("only those are told of one by one")

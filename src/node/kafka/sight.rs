@@ -1,4 +1,4 @@
-//! What a client may see of an answer, and what it is told that it may do.
+//! Filters responses by a client's ACLs and computes its authorized operations.
 
 use ringmain_access::permissions::{Kind, Operation, Resource};
 
@@ -6,7 +6,7 @@ use crate::host::ShardHost;
 use crate::host::permissions::Judge;
 use crate::host::requester::Requester;
 
-/// Through whose eyes an answer is looked at.
+/// The authorizer as it applies to one client.
 #[derive(Clone, Copy)]
 pub(crate) struct Sight<'a> {
     judge: Judge<'a>,
@@ -18,30 +18,30 @@ impl<'a> Sight<'a> {
         Self { judge, from }
     }
 
-    /// Whether the client is told of a topic.
+    /// Returns whether the client may see a topic.
     pub(super) fn shows_topic(self, name: &str) -> bool {
         self.judge.shows(self.from, Resource::topic(name))
     }
 
-    /// What the client may do with something: a bit for each operation, by Kafka's number for it.
+    /// Returns the client's authorized operations on a resource, as a bit field indexed by Kafka's operation codes.
     pub(super) fn operations(self, resource: Resource<'_>) -> i32 {
         let permitted = operations(resource.kind).iter();
         let permitted = permitted.filter(|&&operation| self.judge.grants(self.from, operation, resource));
         permitted.fold(0, |bits, operation| bits | 1 << operation.number())
     }
 
-    /// The same of the cluster: nothing, if the client may not see that.
+    /// Returns the client's authorized operations on the cluster: none if it may not describe the cluster.
     pub(super) fn cluster_operations(self) -> i32 {
         if self.judge.shows(self.from, Resource::CLUSTER) { self.operations(Resource::CLUSTER) } else { 0 }
     }
 }
 
-/// What `from` sees.
+/// Returns the authorizer as it applies to the client `from`.
 pub(super) fn sight<'a>(host: &'a ShardHost, from: &'a Requester) -> Sight<'a> {
     Sight::new(host.judge(), from)
 }
 
-/// What Kafka's clients know that can be done with things of a kind.
+/// Returns the operations that Kafka clients know for resources of `kind`.
 const fn operations(kind: Kind) -> &'static [Operation] {
     use Operation::{
         Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read,

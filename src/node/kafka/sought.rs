@@ -1,6 +1,8 @@
-//! Requests for places in partitions, such as their ends. One may name very many: they are looked up turn by turn before anybody is asked.
+//! Handles requests that look up offsets in partitions, such as their ends. A request may name very many partitions, so they are resolved
+//! over several event loop iterations before any shard is queried.
 //!
-//! Meanwhile the frame stays where it was received, and what its client has sent behind it waits, as with [portions](super::portions).
+//! Meanwhile the frame stays in the receive buffer and later requests on the connection wait, as with [chunked produce
+//! requests](super::portions).
 
 use std::collections::BTreeMap;
 use std::vec;
@@ -23,11 +25,11 @@ use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::host::turns::is_large;
 
-/// What it costs to look a topic up, and a partition.
+/// The cost, in steps, of resolving a topic and a partition.
 const TOPIC_STEPS: usize = 3;
 const PARTITION_STEPS: usize = 2;
 
-/// What a client looks for in a partition.
+/// The offset that a client looks up in one partition.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Place {
     pub(super) partition: i32,
@@ -36,39 +38,39 @@ pub(super) struct Place {
     pub(super) position: Position,
 }
 
-/// A request whose partitions are being looked up.
+/// A request whose partitions are being resolved.
 #[derive(Debug)]
 pub(super) struct Sought {
-    /// Topics that are left, by name.
+    /// The remaining topics, by name.
     left: vec::IntoIter<(String, Vec<Place>)>,
-    /// The last topic, and what is left of it.
+    /// The current topic and its remaining partitions.
     topic: TopicId,
     places: vec::IntoIter<Place>,
     topics: Topics,
     wanted: Vec<OffsetWanted>,
-    /// Those that are refused if they are named again; none where that is allowed.
+    /// The partitions seen so far, for rejecting duplicates. `None` if duplicates are allowed.
     seen: Option<Seen>,
     pub(super) isolation: Isolation,
 }
 
-/// Those of one shard's clients for which a turn had no time left.
+/// The requests on one shard that were suspended because an iteration ran out of time.
 #[derive(Debug, Default)]
 pub(crate) struct Seeking(BTreeMap<ConnectionId, Sought>);
 
 impl Seeking {
-    /// Whether the next request of `connection` is one of them.
+    /// Returns whether the next request of `connection` is a suspended one.
     pub(super) fn has_begun(&self, connection: ConnectionId) -> bool {
         self.0.contains_key(&connection)
     }
 
-    /// `connection` has closed.
+    /// Drops the request of `connection`, which has closed.
     pub(crate) fn forget(&mut self, connection: ConnectionId) {
         self.0.remove(&connection);
     }
 }
 
 impl Sought {
-    /// What a request names, in its order; partitions that it names twice may be refused.
+    /// Creates a lookup for the partitions of a request, in request order, optionally rejecting duplicates.
     pub(super) fn new(topics: Vec<(String, Vec<Place>)>, refuses_duplicates: bool) -> Self {
         Self {
             left: topics.into_iter(),
@@ -81,7 +83,7 @@ impl Sought {
         }
     }
 
-    /// Looks the next ones up, as far as that is allowed. Whether that were all.
+    /// Resolves the next partitions as far as the allowance permits. Returns whether all are resolved.
     fn go_on(&mut self, host: &ShardHost, asked: &Asked<'_>, left: &mut Allowance) -> bool {
         let led_by_other = led_by_other(&host.state);
         while left.is_left() {
@@ -96,7 +98,7 @@ impl Sought {
                     isolation: self.isolation,
                 });
                 if led_by_other(partition).is_some() {
-                    // The client goes there itself.
+                    // The client contacts the leader itself.
                     self.topics.refuse(place, KafkaError::NotLeaderOrFollower);
                 }
                 if let Some(first) = self.seen.as_mut().and_then(|seen| seen.note(index, place)) {
@@ -121,7 +123,8 @@ impl Sought {
     }
 }
 
-/// Finds what `read` gives of a request, unless that is known from the turn before. The answer is made of what `keep` gives.
+/// Looks up the offsets that `read` decodes from a request, or resumes the lookup suspended in an earlier iteration. `keep` creates the
+/// response context.
 pub(super) fn seek(
     host: &mut ShardHost,
     asked: &Asked<'_>,
@@ -131,7 +134,7 @@ pub(super) fn seek(
 ) -> Result<Flow, Closing> {
     let begun = host.kafka_work.seeking.0.remove(&asked.from.connection);
     let mut sought = begun.map_or_else(|| read(asked), Ok)?;
-    // A small one does not wait.
+    // Small requests are never suspended.
     let mut left =
         if is_large(asked.body.len()) { host.clients.turns.left() } else { Allowance::new(usize::MAX) };
     let is_whole = sought.go_on(host, asked, &mut left);

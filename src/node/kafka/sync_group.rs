@@ -1,4 +1,4 @@
-//! SyncGroup: what a member is to read.
+//! SyncGroup: distributes the assignments to the members of a group.
 
 use bytes::Bytes;
 use ringmain_coordinators::groups::{Caller, GroupError, Request, SyncGroup, Synced};

@@ -1,4 +1,4 @@
-//! The settings of brokers that can be changed while they run: ceilings for moves.
+//! The broker settings that can be changed at runtime: throttle rates for reassignments.
 
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::layout::{LayoutChange, Rate};
@@ -13,12 +13,12 @@ const KEYS: [(&str, Rate, &str); 3] = [
     (
         "follower.replication.throttled.rate",
         Rate::Received,
-        "Bytes a second that copies which move to a broker get.",
+        "Bytes per second that a broker receives for replicas being moved to it.",
     ),
     (
         "leader.replication.throttled.rate",
         Rate::Sent,
-        "Bytes a second that a broker sends to copies which move.",
+        "Bytes per second that a broker sends to replicas being moved.",
     ),
     (
         "replica.alter.log.dirs.io.max.bytes.per.second",
@@ -27,7 +27,7 @@ const KEYS: [(&str, Rate, &str); 3] = [
     ),
 ];
 
-/// Those that are set for a node, or for all.
+/// Describes the throttle rates that are set for `node` or cluster-wide.
 pub(super) fn told(
     catalog: &Catalog,
     node: Option<NodeId>,
@@ -41,13 +41,14 @@ pub(super) fn told(
     })
 }
 
-/// What is to become of those of a broker.
+/// Converts the requested changes of a broker's throttle rates to a layout change.
 pub(super) fn change(wanted: &Wanted<'_>) -> Result<LayoutChange, Refused> {
     let invalid = |message: String| Refused::new(KafkaError::InvalidRequest, message);
     let mut rates: Vec<(Rate, Option<u64>)> = Vec::new();
     for &(key, change) in &wanted.changes {
         let Some((_, rate, _)) = KEYS.into_iter().find(|(known, ..)| *known == key) else {
-            let message = "Settings of a broker are those that it was started with; change them there and start it again.";
+            let message =
+                "Broker settings are fixed at startup; change the broker's configuration and restart it.";
             return Err(invalid(message.to_owned()));
         };
         let bytes = match change {

@@ -1,4 +1,4 @@
-//! The topics and partitions of a request, which most answers repeat in its order.
+//! The topics and partitions of a request, which most responses repeat in request order.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,37 +12,37 @@ use super::nearest::Server;
 use super::needs::is_topic_permitted;
 use crate::host::ShardHost;
 
-/// Kafka's id of no topic. None here has it, so what is asked of it is refused where topics are looked up.
+/// Kafka's null topic id. No topic has it, so requests for it are rejected when the topic is looked up.
 pub(super) const NO_TOPIC: TopicId = TopicId([0; 16]);
-/// What is said of a topic that the client may not do something with.
+/// The error for a topic that the client is not authorized for.
 pub(super) const DENIED: KafkaError = KafkaError::TopicAuthorizationFailed;
 
-/// Topics in the order of a request.
+/// The topics of a request, in request order.
 #[derive(Debug, Default)]
 pub(super) struct Topics {
     topics: Vec<Topic>,
-    /// How many partitions they are.
+    /// The total number of partitions.
     partitions: usize,
-    /// Partitions that nobody is asked about, by their place among all of the request.
+    /// The partitions rejected locally, by position among all partitions of the request.
     refused: BTreeMap<usize, PartRefused>,
-    /// Places of batches that stand behind one that was refused.
+    /// The positions of batches that follow a rejected batch.
     behind_refused: BTreeSet<usize>,
-    /// The brokers that lead some of those, each once.
+    /// The leaders of rejected partitions, without duplicates.
     leaders: Vec<Broker>,
-    /// Of a fetch: who serves each partition that is not refused, where that is not always its leader.
+    /// For a fetch: the serving replica of each accepted partition. Empty if the leader serves them all.
     pub(super) servers: Vec<Server>,
 }
 
-/// What the client is told of a partition that nobody is asked about.
+/// The error for a partition that was rejected locally.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PartRefused {
     pub(super) code: KafkaError,
-    /// Who leads it, and the epoch in which that one does, so that the client can go there at once (KIP-951); -1 where that is
-    /// not known, or not why it was refused.
+    /// The leader and its epoch, so that the client can switch immediately (KIP-951). -1 if unknown or if the partition was rejected for
+    /// another reason.
     pub(super) leader: (i32, i32),
 }
 
-/// What stands more than once among `named`. Kafka refuses that: two orders for the same thing may contradict each other.
+/// Returns the items that occur more than once in `named`. Kafka rejects them, because two changes to the same resource may conflict.
 pub(super) fn duplicates<T: Ord>(named: impl IntoIterator<Item = T>) -> BTreeSet<T> {
     let mut seen = BTreeSet::new();
     let mut twice = BTreeSet::new();
@@ -54,47 +54,47 @@ pub(super) fn duplicates<T: Ord>(named: impl IntoIterator<Item = T>) -> BTreeSet
     twice
 }
 
-/// One of them.
+/// A topic of a request.
 #[derive(Debug)]
 pub(super) struct Topic {
     /// Empty in versions that name topics by id.
     pub(super) name: String,
-    /// As the client gave it, or as the topic of that name has it here.
+    /// The id from the request, or the id of the local topic of that name.
     pub(super) id: TopicId,
-    /// The id is the client's, and no topic here has it.
+    /// The request gave the id, and no known topic has it.
     pub(super) is_unknown_id: bool,
-    /// The client may not do with it what it has asked for: it is not told whether there is such a topic.
+    /// The client is not authorized for this request on the topic. The response does not reveal whether the topic exists.
     pub(super) is_denied: bool,
     /// Indexes of its partitions, as the client gave them.
     pub(super) partitions: Vec<i32>,
 }
 
 impl Topic {
-    /// One of which the client is told nothing.
+    /// Creates an entry for a topic that is treated as unknown.
     pub(super) fn unknown(name: &str, partitions: Vec<i32>) -> Self {
         Self { name: name.to_owned(), id: NO_TOPIC, is_unknown_id: false, is_denied: false, partitions }
     }
 
-    /// The partition that an index stands for. One that no topic can have is refused where partitions are looked up.
+    /// Returns the partition id for an index. An invalid index is rejected when the partition is looked up.
     pub(super) fn partition(&self, index: i32) -> PartitionId {
         PartitionId::new(self.id, PartitionIndex(index.cast_unsigned()))
     }
 
-    /// Its name, for an answer.
+    /// Returns the name for use in a response.
     pub(super) fn told_name(&self) -> Cow<'_, str> {
         Cow::Borrowed(&self.name)
     }
 }
 
 impl Topics {
-    /// Those of a request, in its order.
+    /// Collects the topics of a request, in request order.
     pub(super) fn new(topics: impl Iterator<Item = Topic>) -> Self {
         let mut all = Self::default();
         topics.for_each(|topic| all.push(topic));
         all
     }
 
-    /// The next one of the request.
+    /// Adds the next topic of the request.
     pub(super) fn push(&mut self, topic: Topic) {
         let first = self.partitions;
         self.partitions += topic.partitions.len();
@@ -104,24 +104,24 @@ impl Topics {
         self.topics.push(topic);
     }
 
-    /// Each topic, in the order of the request.
+    /// Iterates over the topics in request order.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Topic> {
         self.topics.iter()
     }
 
-    /// Nobody is asked about the partition at this place among all of the request.
+    /// Rejects the partition at this position among all partitions of the request.
     pub(super) fn refuse(&mut self, place: usize, code: KafkaError) {
         if !self.is_denied(place) {
             self.refused.insert(place, PartRefused { code, leader: (-1, -1) });
         }
     }
 
-    /// Whether the client may not do that with the partition at this place: it hears of no other reason.
+    /// Returns whether the partition at this position failed authorization. That error takes precedence over all others.
     fn is_denied(&self, place: usize) -> bool {
         self.refused.get(&place).is_some_and(|refused| refused.code == DENIED)
     }
 
-    /// Nobody is asked about the partitions of topics that are not known here.
+    /// Rejects the partitions of topics that this node does not know.
     pub(super) fn refuse_unknown(&mut self, code: KafkaError) {
         let mut place = 0;
         for topic in &self.topics {
@@ -134,7 +134,7 @@ impl Topics {
         }
     }
 
-    /// The same because another broker leads it, if anybody does.
+    /// Rejects the partition at this position because another broker, or none, is its leader.
     pub(super) fn refuse_for(&mut self, place: usize, leader: Option<(&Broker, LeaderEpoch)>) {
         if self.is_denied(place) {
             return;
@@ -150,34 +150,34 @@ impl Topics {
         }
     }
 
-    /// The brokers that lead what was refused for that reason.
+    /// Returns the leaders of the partitions that were rejected because they are led elsewhere.
     pub(super) fn leaders(&self) -> impl Iterator<Item = &Broker> {
         self.leaders.iter()
     }
 
-    /// Whether nobody is asked about the partition at this place.
+    /// Returns whether the partition at this position was rejected.
     pub(super) fn is_refused(&self, place: usize) -> bool {
         self.refused.contains_key(&place)
     }
 
-    /// The batch at this place stands behind one that was refused.
+    /// Records that the batch at this position follows a rejected batch.
     pub(super) fn note_behind_refused(&mut self, place: usize) {
         self.behind_refused.insert(place);
     }
 
-    /// Whether it does.
+    /// Returns whether the batch at this position follows a rejected batch.
     pub(super) fn is_behind_refused(&self, place: usize) -> bool {
         self.behind_refused.contains(&place)
     }
 
-    /// What was asked of each partition, in the order of the request, but for those that are refused.
+    /// Filters per-partition items, given in request order, down to those of the accepted partitions.
     pub(super) fn accepted<P>(&self, asked: impl Iterator<Item = P>) -> Vec<P> {
         let accepted = asked.enumerate().filter(|&(place, _)| !self.is_refused(place));
         accepted.map(|(_, part)| part).collect()
     }
 
-    /// Answers for each topic, made of those for its partitions. Results of the accepted ones come in the order of the
-    /// request; in place of that of a refused one stands why it was.
+    /// Builds the response entry of each topic from those of its partitions. `results` has the results of the accepted partitions in
+    /// request order. A rejected partition gets its error instead.
     pub(super) fn answers<'a, R, P, T>(
         &'a self,
         results: impl IntoIterator<Item = R>,
@@ -201,37 +201,37 @@ impl Topics {
         self.topics.iter().map(of).collect()
     }
 
-    /// How many partitions they are.
+    /// Returns the total number of partitions.
     pub(super) fn partitions(&self) -> usize {
         self.partitions
     }
 }
 
-/// Where partitions stand in a request, to find those that it names more than once.
+/// The positions of partitions in a request, for detecting duplicates.
 #[derive(Debug, Default)]
 pub(super) struct Seen {
-    /// Topics by number. Those that are not known here differ by their names.
+    /// Assigns a number to each topic. Unknown topics are distinguished by name.
     topics: BTreeMap<(TopicId, String), usize>,
-    /// The one that is being looked at.
+    /// The number of the current topic.
     topic: usize,
     places: BTreeMap<(usize, i32), usize>,
 }
 
 impl Seen {
-    /// What follows is of this topic.
+    /// Makes `topic` the current topic.
     pub(super) fn begin(&mut self, topic: &Topic) {
         let name = if topic.id == NO_TOPIC { topic.name.clone() } else { String::new() };
         let next = self.topics.len();
         self.topic = *self.topics.entry((topic.id, name)).or_insert(next);
     }
 
-    /// A partition stands at this place. Gives where it did before.
+    /// Records a partition at this position. Returns its previous position if it is a duplicate.
     pub(super) fn note(&mut self, partition: i32, place: usize) -> Option<usize> {
         self.places.insert((self.topic, partition), place)
     }
 }
 
-/// A topic as a request names it.
+/// Resolves and authorizes a topic that a request identifies by name.
 pub(super) fn asked_topic(
     host: &ShardHost,
     asked: &Asked<'_>,
@@ -244,7 +244,7 @@ pub(super) fn asked_topic(
     Topic { id: topic.map_or(NO_TOPIC, |topic| topic.id), name, is_unknown_id: false, is_denied, partitions }
 }
 
-/// The same in versions that name topics by id.
+/// Resolves and authorizes a topic that a request identifies by id.
 pub(super) fn asked_topic_id(
     host: &ShardHost,
     asked: &Asked<'_>,

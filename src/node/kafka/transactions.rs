@@ -1,4 +1,4 @@
-//! What all requests about transactions share: who may ask, who answers, and with which codes.
+//! Code shared by all transaction requests: authorization, routing and mapping of error codes.
 
 use bytes::Bytes;
 use ringmain_access::permissions::{Operation, Resource};
@@ -14,30 +14,31 @@ use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::transactions::Addressed;
 
-/// What is said to a client that may not use a transactional id.
+/// The error for a client that is not authorized to use a transactional id.
 pub(super) const ID_DENIED: KafkaError = KafkaError::TransactionalIdAuthorizationFailed;
-/// From this version on, most of these requests have a code of their own for a producer that is fenced.
+/// From this version on, most of these requests have a dedicated error code for a fenced producer.
 pub(super) const VERSION_OF_FENCING: i16 = 2;
 
-/// A producer as requests name it.
+/// Converts the producer id and epoch of a request.
 pub(super) const fn incarnation(producer: i64, epoch: i16) -> Incarnation {
     Incarnation { producer: ProducerId(producer), epoch: ProducerEpoch(epoch) }
 }
 
-/// Whether a client may produce under a transactional id.
+/// Returns whether a client is authorized to produce with a transactional id.
 pub(super) fn may_transact(host: &ShardHost, asked: &Asked<'_>, id: &str) -> bool {
     host.permits(asked.from, &asked.header.api, Operation::Write, Resource::transactional_id(id))
 }
 
-/// A client that has heard of the newer protocol elsewhere speaks it everywhere, also in versions that mean the older one. So a
-/// connection ends that was told only those, and its client asks for the versions again.
+/// Closes a connection to which only the older transaction protocol was advertised, so that its client requests the API versions again. A
+/// client that has learned of the newer protocol from another broker uses it everywhere, even with request versions that imply the older
+/// one.
 pub(super) fn check_versions(host: &ShardHost, asked: &Asked<'_>) -> Result<(), Closing> {
     let is_outdated =
         host.clients.connections.get(&asked.from.connection).is_some_and(|it| it.has_older_versions);
     if is_outdated && host.state.has_transactions() { Err(Closing::OlderVersions) } else { Ok(()) }
 }
 
-/// Asks a coordinator; the client is answered when that has answered.
+/// Forwards a request to the transaction coordinator. The client gets its response once the coordinator has responded.
 pub(super) fn kafka_ask_transaction(
     host: &mut ShardHost,
     asked: &Asked<'_>,
@@ -47,7 +48,7 @@ pub(super) fn kafka_ask_transaction(
     host.ask_transactions(asked.from, asked.keep(kept), vec![question], None)
 }
 
-/// The code that makes a client do what an answer calls for.
+/// Returns the Kafka error code that makes a client react correctly to a coordinator's response.
 pub(super) fn code_of(answer: &Answer, knows_fencing: bool) -> KafkaError {
     match answer {
         Answer::Refused(Code::Fenced, _) if !knows_fencing => KafkaError::InvalidProducerEpoch,
@@ -57,7 +58,7 @@ pub(super) fn code_of(answer: &Answer, knows_fencing: bool) -> KafkaError {
 }
 
 impl Form {
-    /// Coordinators or leaders have answered.
+    /// Encodes the response from the results of coordinators or partition leaders.
     pub(crate) fn transactions(self, answers: Vec<Answer>) -> Bytes {
         let version = self.version;
         let code = || code_of(&answers[0], version >= VERSION_OF_FENCING);

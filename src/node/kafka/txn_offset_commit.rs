@@ -1,4 +1,4 @@
-//! TxnOffsetCommit: how far a group is if a transaction is committed. The coordinator of that is asked first.
+//! TxnOffsetCommit: stores group offsets that take effect if a transaction commits. The transaction coordinator is consulted first.
 
 use ringmain_coordinators::groups::{Caller, CommitOffset, CommitOffsets, GroupError};
 use ringmain_shard::effect::Effects;
@@ -26,9 +26,9 @@ use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::transactions::{OffsetsToCommit, Reach};
 
-/// From this version on a client can be told to abort and go on,
+/// From this version on, a client can be told to abort its transaction and continue.
 const VERSION_OF_ABORTING: i16 = 4;
-/// and from this one on the request makes its group belong to the transaction (KIP-890).
+/// From this version on, the request implicitly adds its group to the transaction (KIP-890).
 pub(super) const VERSION_OF_ENROLLING: i16 = 5;
 
 pub(super) fn kafka_txn_offset_commit(
@@ -79,21 +79,21 @@ pub(super) fn kafka_txn_offset_commit(
 }
 
 impl Named {
-    /// The group's coordinator has answered.
+    /// Builds the response from the group coordinator's results.
     pub(super) fn committed_in_transaction(&self, results: &Results) -> TxnOffsetCommitResponse<'_> {
-        // Producers know one way to be told that their consumer is out of date.
+        // Producers recognize only one error code for an outdated consumer.
         let is_over = matches!(results, Err(GroupError::UnknownGroup | GroupError::StaleMemberEpoch));
         self.told_to_producer(self.codes(if is_over { &Err(GroupError::StaleGeneration) } else { results }))
     }
 
-    /// That of the transaction has not said yes.
+    /// Builds the response for a request that the transaction coordinator has not approved.
     pub(super) fn not_enrolled(&self, version: i16, answer: &Answer) -> TxnOffsetCommitResponse<'_> {
         let code = match answer {
             Answer::Refused(Code::NotEnrolled, _) if version < VERSION_OF_ABORTING => {
                 KafkaError::InvalidTxnState
             }
             Answer::Refused(code, _) if !code.may_pass() => code_of(answer, false),
-            // It has come to the right node: it is only to ask again.
+            // The client has reached the right node and only needs to retry.
             _ => KafkaError::CoordinatorLoadInProgress,
         };
         self.told_to_producer(self.codes_or(code))

@@ -1,4 +1,4 @@
-//! DescribeUserScramCredentials and AlterUserScramCredentials: users, as `kafka-configs --entity-type users` has them.
+//! DescribeUserScramCredentials and AlterUserScramCredentials: manage users for `kafka-configs --entity-type users`.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,14 +28,14 @@ use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
-/// Users that are to log in in other ways, each with what was found wrong before anybody was asked.
+/// The users whose credentials are being changed, each with the error found by local validation, if any.
 #[derive(Debug)]
 pub(super) struct Changing(Vec<(String, Option<Refused>)>);
 
-/// A way to log in, and what is kept for it from now on.
+/// A SCRAM mechanism and its new credentials; `None` deletes them.
 type LoginChange = (Mechanism, Option<Credentials>);
 
-/// Who may not change users hears so of each.
+/// Rejects an unauthorized request with an error for each user.
 pub(super) fn refuse(host: &mut ShardHost, asked: &Asked<'_>) -> Result<Flow, Closing> {
     let request: AlterUserScramCredentialsRequest<'_> = asked.decode()?;
     let deletions = request.deletions.iter().map(|deletion| deletion.name);
@@ -163,7 +163,7 @@ fn described(name: &str, user: &User) -> DescribeUserScramCredentialsResult<'sta
     }
 }
 
-/// The mechanism that a change of a user names, in Kafka's words where it cannot be.
+/// Parses the mechanism of a credential change. Errors use Kafka's wording.
 fn mechanism(name: &str, number: i8) -> Result<Mechanism, Refused> {
     if name.is_empty() {
         return Err(Refused::new(KafkaError::UnacceptableCredential, "Username must not be empty"));
@@ -172,7 +172,7 @@ fn mechanism(name: &str, number: i8) -> Result<Mechanism, Refused> {
         .ok_or_else(|| Refused::new(KafkaError::UnsupportedSaslMechanism, "Unknown SCRAM mechanism"))
 }
 
-/// Of a password that a client has salted, what checks it.
+/// Derives the stored credentials from a password that the client has salted.
 fn kept(upsertion: &ScramCredentialUpsertion<'_>) -> Result<LoginChange, Refused> {
     let mechanism = mechanism(upsertion.name, upsertion.mechanism)?;
     let iterations = u32::try_from(upsertion.iterations).unwrap_or_default();
@@ -190,10 +190,10 @@ fn kept(upsertion: &ScramCredentialUpsertion<'_>) -> Result<LoginChange, Refused
     let kept = salted
         .and_then(|salted| Credentials::of_salted(mechanism, &salted, upsertion.salt.to_vec(), iterations));
     kept.map(|kept| (mechanism, Some(kept)))
-        .ok_or_else(|| refuse("The salted password has another length than the mechanism's"))
+        .ok_or_else(|| refuse("The salted password has the wrong length for the mechanism"))
 }
 
-/// Each way to log in is changed once.
+/// Adds `change` to a user's changes. Each mechanism may be changed only once.
 fn with(mut changes: Vec<LoginChange>, change: LoginChange) -> Result<Vec<LoginChange>, Refused> {
     if changes.iter().any(|(mechanism, _)| *mechanism == change.0) {
         let problem = "A user credential cannot be altered twice in the same request";

@@ -1,4 +1,5 @@
-//! WriteTxnMarkers: an operator ends a transaction in partitions, where no coordinator knows of it (`kafka-transactions abort`).
+//! WriteTxnMarkers: lets an operator end a hanging transaction, unknown to any coordinator, directly in its partitions (`kafka-transactions
+//! abort`).
 
 use ringmain_access::permissions::{Operation, Resource};
 use ringmain_shard::effect::Effects;
@@ -22,7 +23,7 @@ use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::transactions::Errand;
 
-/// The partitions of each marker, with its producer.
+/// The producer id and the partitions of each marker.
 pub(super) type Markers = Vec<(i64, Topics)>;
 
 pub(super) fn kafka_write_txn_markers(

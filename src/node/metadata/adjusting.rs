@@ -1,5 +1,5 @@
-//! Partitions that are still to be as their topic says: to come into being, or to be kept by other settings. A topic may have very many, so
-//! a shard adjusts them turn by turn. Who asks for one that is new does not wait for that.
+//! Applies topic changes to partitions: creates new ones and updates the settings of existing ones. A topic may have very many partitions,
+//! so a shard spreads this over event loop iterations. A request for a new partition creates it immediately.
 
 use core::ops::Range;
 use std::collections::VecDeque;
@@ -14,12 +14,12 @@ use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 
-/// What it costs to adjust one.
+/// The cost, in steps, of adjusting one partition.
 const PARTITION_STEPS: usize = 3;
-/// Partitions between two looks at what is left of an allowance. Most of them may be other shards'.
+/// The number of partitions processed between checks of the allowance. Most of them may belong to other shards.
 const AT_ONCE: u32 = 16;
 
-/// Partitions of one topic, by index.
+/// A range of partitions of one topic.
 #[derive(Debug)]
 struct Part {
     topic: TopicId,
@@ -27,16 +27,16 @@ struct Part {
     are_new: bool,
 }
 
-/// Those that are left, in the order in which that was decided.
+/// The partitions still to be adjusted, in the order in which the changes were decided.
 #[derive(Debug, Default)]
 pub(crate) struct Adjusting {
     left: VecDeque<Part>,
-    /// The controller waits until there are none.
+    /// The controller is waiting for the queue to drain.
     is_awaited: bool,
 }
 
 impl Adjusting {
-    /// At once, if there is one.
+    /// Returns an immediate deadline if any partition is queued.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         (!self.left.is_empty()).then_some(Mono(0))
     }
@@ -47,7 +47,7 @@ impl Adjusting {
         }
     }
 
-    /// Takes out the next ones.
+    /// Removes and returns the next range of partitions.
     fn take_next(&mut self) -> Option<Part> {
         let part = self.left.front_mut()?;
         let (from, end) = (part.partitions.start, part.partitions.end);
@@ -59,7 +59,7 @@ impl Adjusting {
         Some(next)
     }
 
-    /// Takes out one that is new, if it is among them.
+    /// Removes `id` from the queue if it is queued as a new partition. Returns whether it was.
     fn take(&mut self, id: PartitionId) -> bool {
         let index = id.index.get();
         let has = |part: &Part| part.are_new && part.topic == id.topic && part.partitions.contains(&index);
@@ -75,8 +75,7 @@ impl Adjusting {
 }
 
 impl ShardHost {
-    /// The catalog has followed a change, by which these partitions have come. They are adjusted in this turn, as far as it has time for
-    /// that.
+    /// Queues the partitions affected by a change that the catalog has applied, and adjusts as many as this iteration has time for.
     pub(super) fn adjust_partitions(&mut self, change: &Change, created: &[PartitionId]) {
         match change {
             Change::AlterTopic { id, .. } => {
@@ -94,7 +93,7 @@ impl ShardHost {
         self.clients.turns.set_left(left);
     }
 
-    /// Goes on with those that are left.
+    /// Continues adjusting the queued partitions.
     pub(crate) fn poll_adjusting(&mut self, effects: &mut Effects<Mail>) {
         self.go_on_adjusting(&mut Allowance::new(self.clients.turns.steps()));
         if self.metadata_work.adjusting.left.is_empty()
@@ -104,7 +103,7 @@ impl ShardHost {
         }
     }
 
-    /// Tells the controller that this shard has made the change in hand; it has not before all partitions are adjusted.
+    /// Reports to the controller that this shard has applied the current change. The report is deferred until all partitions are adjusted.
     pub(super) fn tell_applied(&mut self, effects: &mut Effects<Mail>) {
         if !self.metadata_work.adjusting.left.is_empty() {
             self.metadata_work.adjusting.is_awaited = true;
@@ -115,7 +114,7 @@ impl ShardHost {
         }
     }
 
-    /// Somebody asks for these partitions of this shard: those that are new do not wait for their turn.
+    /// Immediately creates those of the requested partitions of this shard that are still queued as new.
     pub(crate) fn adjust_first(&mut self, asked: impl IntoIterator<Item = PartitionId>) {
         if self.metadata_work.adjusting.left.is_empty() {
             return;
@@ -136,9 +135,9 @@ impl ShardHost {
         }
     }
 
-    /// Gives how many of them are this shard's.
+    /// Adjusts a range of partitions and returns how many of them this shard owns.
     fn adjust(&mut self, part: &Part) -> usize {
-        // This node may have given up all topics since.
+        // This node may have dropped all its topics in the meantime.
         if self.state.catalog.by_id(part.topic).is_none() {
             return 0;
         }
@@ -154,7 +153,7 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// Keeps this shard's partitions of a topic as its settings say.
+    /// Applies a topic's settings to this shard's partitions of it.
     pub(crate) fn set_limits(&mut self, topic: TopicId) {
         let partitions = self.catalog.by_id(topic).into_iter().flat_map(Topic::partition_ids);
         let here: Vec<PartitionId> = partitions.filter(|&id| self.owner(id) == self.identity.shard).collect();

@@ -1,5 +1,5 @@
-//! Partitions of deleted topics. Nobody finds them any more; a shard gives up what it has of them in pieces, for a topic may have very
-//! many.
+//! Removes the partitions of deleted topics, which are no longer reachable. A topic may have very many, so a shard removes them
+//! incrementally.
 
 use std::collections::VecDeque;
 
@@ -11,22 +11,22 @@ use ringmain_wire::ids::PartitionId;
 use crate::host::ShardHost;
 use crate::host::mail::Mail;
 
-/// What it costs to give one up.
+/// The cost, in steps, of removing one partition.
 const PARTITION_STEPS: usize = 2;
 
-/// Those that are still to be given up, in the order in which their topics were deleted.
+/// The partitions still to be removed, in the order in which their topics were deleted.
 #[derive(Debug, Default)]
 pub(crate) struct Leaving(VecDeque<PartitionId>);
 
 impl Leaving {
-    /// At once, if there is one.
+    /// Returns an immediate deadline if any partition is queued.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         (!self.0.is_empty()).then_some(Mono(0))
     }
 }
 
 impl ShardHost {
-    /// Their topic is deleted. They are given up in this turn, as far as it has time for that.
+    /// Queues the partitions of a deleted topic and removes as many as this iteration has time for.
     pub(crate) fn leave_partitions(&mut self, partitions: Vec<PartitionId>, effects: &mut Effects<Mail>) {
         self.metadata_work.leaving.0.extend(partitions);
         let mut left = self.clients.turns.left();
@@ -34,9 +34,9 @@ impl ShardHost {
         self.clients.turns.set_left(left);
     }
 
-    /// Goes on with those that are left.
+    /// Continues removing the queued partitions.
     pub(crate) fn poll_leaving(&mut self, effects: &mut Effects<Mail>) {
-        // Who stops does not leave that to the next start.
+        // During shutdown, remove them all rather than leaving them to the next start.
         let steps = if self.life.is_serving() { self.clients.turns.steps() } else { usize::MAX };
         self.give_partitions_up(&mut Allowance::new(steps), effects);
     }

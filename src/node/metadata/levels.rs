@@ -7,29 +7,29 @@ use ringmain_wire::native::messages::Counter;
 use crate::host::components::ShardState;
 
 impl ShardState {
-    /// What every member reads now, and so may be written.
+    /// Returns the level that every member currently reads, and that may therefore be written.
     pub(crate) fn metadata_level(&self) -> Level {
         let read = self.members_read().map(|(_, level)| level).min().unwrap_or(Level::NEWEST);
         read.max(self.catalog.level())
     }
 
-    /// The nodes that have not said that they read a level.
+    /// Returns the nodes that have not reported that they read `level`.
     pub(crate) fn nodes_below(&self, level: Level) -> Vec<NodeId> {
         self.members_read().filter(|(_, read)| *read < level).map(|(node, _)| node).collect()
     }
 
-    /// No node is talked to that could not read what the metadata log has already.
+    /// Raises the minimum protocol version of links, to exclude nodes that cannot read what the metadata log already contains.
     pub(crate) fn ask_for_level(&mut self) {
         if let Some(links) = &mut self.links {
             links.set_version_min(self.catalog.level().protocol());
         }
     }
 
-    /// Each other node, with the level that it has said it reads: to this process or, if that has not heard it, to a controller before.
+    /// Returns each other node with the level it has reported: to this process or, failing that, to an earlier controller.
     fn members_read(&self) -> impl Iterator<Item = (NodeId, Level)> {
         let others =
             self.links.iter().flat_map(|links| links.others().map(|node| (node, links.version(node))));
-        // What is written only concerns those that a founded cluster has.
+        // Once the cluster is founded, only its members need to read what is written.
         let others =
             others.filter(|(node, _)| self.catalog.cluster().is_none() || self.catalog.is_member(*node));
         others.map(|(node, heard)| {
@@ -37,7 +37,7 @@ impl ShardState {
         })
     }
 
-    /// The nodes that hold a higher level back, with what they read: as numbers that this shard tells of itself.
+    /// Returns a counter for each node that holds the level back, with the level that the node reads.
     pub(crate) fn level_held_back(&self) -> Vec<Counter> {
         let is_newest = self.metadata_level() == Level::NEWEST;
         let behind = self.members_read().filter(|(_, level)| !is_newest && *level < Level::NEWEST);

@@ -1,5 +1,5 @@
-//! What shards tell each other about topics and about who leads their partitions, in letters: when a node is lost, a shard learns of
-//! thousands of new leaders, one after the other, while another may be busy.
+//! Cross-shard messages about topics and partition leaders. They are batched in envelopes, because when a node is lost, one shard learns of
+//! thousands of new leaders one by one while another shard may be busy.
 
 use ringmain_metadata::catalog::Change;
 use ringmain_metadata::controller::Decision;
@@ -16,54 +16,54 @@ use crate::host::mail::{Mail, RequestNumber};
 use crate::host::peers::Asking;
 use crate::host::post::Letter;
 
-/// One line of a letter between shards. All are read in the order in which they were written: who hears of a decision has made the
-/// changes before it.
+/// One message in an envelope between shards. Messages are handled in the order in which they were sent, so a shard that receives a
+/// decision has already applied the changes before it.
 #[derive(Debug)]
 pub enum MetadataPost {
-    /// From the controller: this was decided. Answered with [`Mail::Applied`].
+    /// From the controller: apply this decided change. Acknowledged with [`Mail::Applied`].
     Apply {
         /// The change.
         change: Change,
     },
-    /// From shard 0: this was decided in the cluster, and is applied here when it comes.
+    /// From shard 0: changes that were decided in the cluster, to be applied on arrival.
     Follow {
-        /// In their order, each with the time at which it was decided.
+        /// The changes in order, each with the time at which it was decided.
         changes: Vec<(TimestampMs, Change)>,
     },
-    /// Answers [`Mail::Command`], when every shard knows of the decision.
+    /// The response to [`Mail::Command`], sent once every shard knows of the decision.
     Decided {
         /// The request.
         request: RequestNumber,
         /// The decision.
         decision: Decision,
     },
-    /// From shard 0: all other nodes have lost what they had, and this one goes on without them.
+    /// From shard 0: all other nodes have lost their data, and this node continues without them.
     Forgo,
-    /// From shard 0: the cluster has gone on without what this node has.
+    /// From shard 0: the cluster has continued without this node's data.
     GiveUp,
-    /// From the shard that has found it out: this node is on an older copy of its data directory.
+    /// From the shard that detected it: this node runs on an older copy of its data directory.
     SetBack,
-    /// From shard 0: partitions that have lost most of their disks go on with what is left.
+    /// From shard 0: partitions that have lost a majority of their disks continue with the remaining replicas.
     Inherit,
-    /// From shard 0: what was decided before the controller was heard has all been said.
+    /// From shard 0: all changes that were decided before this node heard from the controller have been forwarded.
     Current,
-    /// From shard 0: the metadata lease of this node, which covers the changes before this line.
+    /// From shard 0: this node's metadata lease, which covers the changes before this message.
     Lease(LeaseStatus),
-    /// About nodes that come and go, and partitions that move.
+    /// A message about nodes joining or leaving, or about partition reassignments.
     Growth(GrowthPost),
-    /// For other nodes, or from them.
+    /// A message relayed to or from other nodes.
     Relay(RelayPost),
-    /// The sender has given up the room that is kept for deletions.
+    /// The sender has released the disk space that is reserved for deletions.
     RoomGivenUp,
-    /// Who leads partitions of the sender.
+    /// Leader changes of the sender's partitions.
     Leaders {
-        /// What has changed.
+        /// The changes.
         changes: Vec<LeaderChange>,
     },
 }
 
 impl ShardHost {
-    /// Sends what is to be said. Last in a turn, and before whatever else is sent that rests on it.
+    /// Sends the queued messages. Call this at the end of an iteration, and before sending anything that depends on them.
     pub(crate) fn poll_metadata_post(&mut self, effects: &mut Effects<Mail>) {
         if self.state.store.poll_room_given_up() && self.life.is_serving() {
             let others =
@@ -75,7 +75,7 @@ impl ShardHost {
         }
     }
 
-    /// A letter has come.
+    /// Handles an envelope from another shard.
     pub(crate) fn handle_metadata_post(
         &mut self,
         now: Mono,

@@ -1,4 +1,4 @@
-//! Producer ids: each shard hands them out from a block that the controller set aside for it.
+//! Allocates producer ids. Each shard hands them out from a block that the controller has reserved for it.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -15,21 +15,21 @@ use crate::host::reply::{Form, Reply};
 use crate::host::requester::Requester;
 use crate::host::requests::Waiting;
 
-/// Ids asked for at a time. What a stopped shard had left of its block is never used.
+/// The number of ids requested at a time. Ids left in a block when a shard stops are never used.
 const BLOCK: u32 = 1_000;
 
-/// The ids of one shard.
+/// The producer ids available to one shard.
 #[derive(Debug, Default)]
 pub(crate) struct ProducerIds {
     left: Range<i64>,
-    /// A block is on its way.
+    /// A request for a block is in flight.
     asked: bool,
-    /// Clients that wait for it.
+    /// The clients that are waiting for the block.
     waiting: VecDeque<Reply>,
 }
 
 impl ShardHost {
-    /// Gives a client a producer id that nobody else has.
+    /// Responds to a client with a unique producer id.
     pub(crate) fn init_producer(
         &mut self,
         from: &Requester,
@@ -53,7 +53,7 @@ impl ShardHost {
         Flow::Next
     }
 
-    /// An id that nobody else has, if one is at hand; if not, some are asked for.
+    /// Returns a unique producer id if one is available. Otherwise requests a new block.
     pub(crate) fn take_producer_id(&mut self, effects: &mut Effects<Mail>) -> Option<ProducerId> {
         let id = self.metadata_work.producer_ids.left.next().map(ProducerId);
         let has_room =
@@ -70,7 +70,7 @@ impl ShardHost {
         self.send_command(number, Command::ProducerIds { count: BLOCK }, effects);
     }
 
-    /// A block has come, or cannot be had.
+    /// Handles the controller's response to a request for a block.
     pub(crate) fn handle_producer_ids(&mut self, decision: Decision, effects: &mut Effects<Mail>) {
         self.metadata_work.producer_ids.asked = false;
         match decision {
@@ -78,7 +78,7 @@ impl ShardHost {
                 self.metadata_work.producer_ids.left = block;
                 self.hand_out();
                 if !self.metadata_work.producer_ids.waiting.is_empty() {
-                    // The answer that brought this block has made room for asking again.
+                    // The response that delivered this block has freed the capacity for another request.
                     self.ask_block(effects);
                 }
             }

@@ -1,4 +1,4 @@
-//! Ends what was granted under rights that a metadata change takes away: sessions, and fetches that wait for records.
+//! Ends the sessions and waiting fetches that rely on rights which a metadata change revokes.
 
 use ringmain_access::login::Demand;
 use ringmain_metadata::catalog::Change;
@@ -30,7 +30,7 @@ pub(super) fn revoke(host: &mut ShardHost, change: &Change, effects: &mut Effect
     }
 }
 
-/// Completes the running fetches of `user`, or of everybody, without records. Their clients fetch again, and are authorized again.
+/// Completes the running fetches of `user`, or of all clients, without records. Their clients fetch again and are re-authorized.
 fn void_fetches(host: &mut ShardHost, user: Option<&str>, effects: &mut Effects<Mail>) {
     let mut fetches = Vec::new();
     for connection in host.clients.connections.values_mut() {

@@ -1,4 +1,4 @@
-//! Changes of topics: asked of the controller, logged, applied on every shard.
+//! The path of a metadata change: it is sent to the controller, logged, and applied on every shard.
 
 use std::collections::VecDeque;
 
@@ -28,24 +28,24 @@ use crate::host::reply::{Form, Reply};
 use crate::host::requester::Requester;
 use crate::host::requests::{Waiting, ticket};
 
-/// What it costs to decide on a command.
+/// The cost, in steps, of deciding on a command.
 const DECISION_STEPS: usize = 4;
 
-/// What the controller is asked by one request.
+/// The controller commands of one client request, and their progress.
 #[derive(Debug)]
 pub(crate) struct Deciding {
     reply: Reply,
     /// Kept here, because the remaining commands are carried out even if the client disconnects.
     from: Requester,
     left: VecDeque<Command>,
-    /// In the order of the commands.
+    /// The decisions so far, in the order of the commands.
     decided: Vec<Decision>,
     /// The audit line of the command that is being decided on.
     change: PendingChange,
 }
 
 impl ShardHost {
-    /// Asks the controller for a client of this shard. It decides on one command after the other, and on each of them.
+    /// Sends the commands of a client of this shard to the controller, one at a time. Each gets its own decision.
     pub(crate) fn ask_controller(
         &mut self,
         from: &Requester,
@@ -80,7 +80,7 @@ impl ShardHost {
         self.answer_decisions(deciding.reply, deciding.decided);
     }
 
-    /// The controller has decided, and every shard knows.
+    /// Handles a decision of the controller, which every shard already knows of.
     pub(crate) fn handle_decided(
         &mut self,
         number: RequestNumber,
@@ -92,7 +92,7 @@ impl ShardHost {
                 let outcome = Outcome::of(decision.as_ref().err().map(|refusal| refusal.reason));
                 self.access.audit.finish(core::mem::take(&mut deciding.change), outcome);
                 deciding.decided.push(decision);
-                // The answer that brought the decision has made room for asking again.
+                // The response that delivered the decision has freed the capacity for another request.
                 self.go_on_deciding(deciding, effects);
             }
             Some(Waiting::PeerDecision { peer, request }) => {
@@ -107,7 +107,7 @@ impl ShardHost {
         }
     }
 
-    /// On shard 0: nobody waits for long for a change that the disk has no room to log.
+    /// On shard 0: fails the waiting commands if the disk has been too full to log a change for a long time.
     pub(crate) fn answer_changes_without_room(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         if self.state.store.is_log_held_up_for_long(now) {
             let answers: Vec<_> =
@@ -118,7 +118,7 @@ impl ShardHost {
         }
     }
 
-    /// On shard 0: lets the controller go on. What it refuses needs no log, so one request may bring very many decisions.
+    /// On shard 0: lets the controller process commands. Rejections need no logging, so one request may cause very many decisions.
     pub(crate) fn poll_controller(&mut self, now: TimestampMs, effects: &mut Effects<Mail>) {
         if self.state.controller.as_ref().is_some_and(|controller| !controller.is_idle()) {
             let (level, outdated) = (self.state.metadata_level(), self.state.nodes_below(Level::LAYOUT));
@@ -143,7 +143,7 @@ impl ShardHost {
         }
     }
 
-    /// On shard 0: the change in hand is durable, or cannot be.
+    /// On shard 0: handles the result of logging the current change.
     pub(crate) fn handle_change_logged(
         &mut self,
         result: Result<Appended, Reason>,
@@ -154,7 +154,7 @@ impl ShardHost {
         match result {
             Ok(logged) => {
                 let change = controller.handle_logged(usize::from(shards));
-                // What a controller before this one has logged comes first.
+                // First apply what earlier controllers have logged.
                 self.apply_metadata(logged.base_offset, effects);
                 self.state.note_applied(&change, logged.base_offset.plus(1));
                 self.apply(&change, effects);
@@ -177,19 +177,19 @@ impl ShardHost {
         }
     }
 
-    /// On shard 0: a shard has applied the change in hand.
+    /// On shard 0: records that a shard has applied the current change.
     pub(crate) fn handle_applied(&mut self, effects: &mut Effects<Mail>) {
         self.state.controller.as_mut().expect("only shard 0 spreads changes").handle_applied();
         self.finish_change(effects);
     }
 
-    /// A change is decided: this shard's catalog and partitions follow it.
+    /// Applies a decided change to this shard's catalog and partitions.
     pub(crate) fn apply(&mut self, change: &Change, effects: &mut Effects<Mail>) {
         self.tell_groups(change, None);
         self.follow(change, effects);
     }
 
-    /// The same for one that this node hears of from the log of the cluster, which has the time at which it was decided.
+    /// Applies a change that this node has read from the cluster's metadata log. `at` is the time at which it was decided.
     pub(crate) fn apply_late(&mut self, change: &Change, at: TimestampMs, effects: &mut Effects<Mail>) {
         self.tell_groups(change, Some(at));
         self.follow(change, effects);
@@ -197,7 +197,7 @@ impl ShardHost {
 
     fn follow(&mut self, change: &Change, effects: &mut Effects<Mail>) {
         if self.state.is_given_up() {
-            // It was on its way before that.
+            // The change was already in flight when this node gave up its data.
             return;
         }
         revoke(self, change, effects);
@@ -216,7 +216,7 @@ impl ShardHost {
         }
     }
 
-    /// Asks the controller, wherever it is. The answer comes as [`handle_decided`](Self::handle_decided).
+    /// Sends a command to the controller, wherever it runs. The decision arrives through [`handle_decided`](Self::handle_decided).
     pub(crate) fn send_command(
         &mut self,
         number: RequestNumber,
@@ -253,7 +253,7 @@ impl ShardHost {
         }
     }
 
-    /// On shard 0: responds to the change in hand, once every shard has applied it and no node can serve from before it.
+    /// On shard 0: responds to the current change once every shard has applied it and no node can still serve the state from before it.
     pub(crate) fn finish_change(&mut self, effects: &mut Effects<Mail>) {
         if self.state.awaits_leases() {
             return;
@@ -275,12 +275,12 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// The shard that serves a partition.
+    /// Returns the shard that owns a partition.
     pub(crate) fn owner(&self, partition: PartitionId) -> ShardId {
         placement::owner(partition, self.identity.shards)
     }
 
-    /// On shard 0: someone asks for a decision.
+    /// On shard 0: handles a command for the controller.
     pub(crate) fn handle_command(&mut self, origin: Origin, command: Command) {
         let Some(command) = self.decide_elsewhere(origin, command) else { return };
         let controller = self.controller.as_mut().expect("only shard 0 is asked to decide");

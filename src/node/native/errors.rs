@@ -1,14 +1,14 @@
-//! The border between reasons and the codes of the native protocol, which released clients know: none is ever added there.
+//! Maps internal reasons to native error codes. Released clients know the set of codes, so none is ever added.
 
 use ringmain_shard::reason::Reason;
 use ringmain_wire::native::errors::ErrorCode;
 
-/// What native clients are told.
+/// Returns the error code sent to native clients.
 pub(crate) const fn code_of(reason: Reason) -> ErrorCode {
     match reason {
-        // Released clients know no code for want of permission. The message begins with words of its own.
+        // Released clients have no code for a missing permission. The message has a distinctive prefix instead.
         Reason::Unsupported | Reason::NotPermitted => ErrorCode::Unsupported,
-        // None of their own was there when these codes were released: the message says more.
+        // These had no code of their own when the codes were released; the message has the details.
         Reason::InvalidRequest | Reason::UserExists | Reason::UnknownUser => ErrorCode::InvalidRequest,
         Reason::InvalidTransactionState | Reason::TransactionAbortable | Reason::UnknownTransaction => {
             ErrorCode::InvalidRequest

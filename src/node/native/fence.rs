@@ -1,4 +1,4 @@
-//! Native requests on a [fenced](crate::cluster::fence) node.
+//! Handles native requests on a [fenced](crate::cluster::fence) node.
 
 use ringmain_shard::time::Mono;
 use ringmain_wire::native::frame::{Api, Frame, decode};
@@ -9,7 +9,7 @@ use super::Form;
 use crate::host::ShardHost;
 use crate::host::requester::Requester;
 
-/// Responds to a request that this node must not carry out now, and says whether it did. An API that is not listed here is refused.
+/// Responds to a request that this node must not execute now, and returns whether it did. An API that is not listed here is refused.
 pub(super) fn fence_native(
     host: &mut ShardHost,
     now: Mono,
@@ -19,22 +19,23 @@ pub(super) fn fence_native(
 ) -> bool {
     host.state.note_request_time(now);
     let Some(refusal) = host.refuse_while_fenced(from) else { return false };
-    // A node without any metadata knows no permissions, and would permit everything.
+    // A node without any metadata has no ACLs, and would allow everything.
     let may_diagnose =
         host.state.catalog.cluster().is_some() || host.judge().is_without_logins() || from.is_of_this_host();
     match api {
-        // A cluster without a majority has to be diagnosed and recovered. The last known users and permissions decide who may.
+        // A cluster without a majority must be diagnosable and recoverable. The last known users and ACLs decide who may do that.
         Api::Hello | Api::Vouch | Api::CheckPassword => return false,
         Api::Stats | Api::Stages | Api::Drivers | Api::DescribeCluster | Api::Layout if may_diagnose => {
             return false;
         }
-        // A node without logins may be about to learn that its cluster has them, and clients do not retry "no logins here".
+        // A node without authentication may be about to learn that its cluster has it, and clients do not retry after being told that it is
+        // off.
         Api::Login if !host.judge().is_without_logins() => return false,
-        // Where there is a controller, the current permissions decide who may accept a loss.
+        // If there is a controller, the current ACLs decide who may accept a loss.
         Api::Recover if may_diagnose && (!accepts_loss(frame) || !host.state.follows_controller()) => {
             return false;
         }
-        // Refused for each topic or partition: that makes clients turn to another node, and keeps a producer's batches in order.
+        // These are refused per topic or partition, which makes clients switch to another node and keeps a producer's batches in order.
         Api::Metadata
         | Api::Leaders
         | Api::Produce
@@ -43,7 +44,7 @@ pub(super) fn fence_native(
         | Api::ListOffsets => {
             return false;
         }
-        // `cluster health` fails if this is refused. The response would name topics and keys.
+        // `cluster health` fails if this is refused, but a real response would reveal topics and keys, so it is empty.
         Api::HotPartitions => {
             host.clients.answer_at_once(from.connection, Form::of(frame).encode(&HotResponse::default()));
         }
@@ -52,7 +53,7 @@ pub(super) fn fence_native(
     true
 }
 
-/// Whether a request to recover changes something, or only asks what would be lost.
+/// Whether a recover request changes something, rather than only querying what would be lost.
 fn accepts_loss(frame: &Frame<'_>) -> bool {
     decode::<RecoverRequest>(frame.body).is_ok_and(|request| request.cluster_id.is_some())
 }

@@ -1,4 +1,4 @@
-//! Fetch: the batches follow the answer's body, in the order of the parts.
+//! The native Fetch API. The batches follow the response body, in the order of the parts.
 
 use core::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Consumer groups: native bodies to questions about groups, and answers to bodies.
+//! The native consumer group APIs: converts request bodies to group requests, and group responses to bodies.
 
 use core::time::Duration;
 
@@ -31,7 +31,7 @@ use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::host::requester::Requester;
 
-/// Any request about groups.
+/// Handles any native group request.
 pub(super) fn native_groups(
     host: &mut ShardHost,
     now: Now,
@@ -51,16 +51,16 @@ pub(super) fn native_groups(
         return Flow::Next;
     }
     let form = Form::of(frame);
-    // Where the group may be another node's, that one is asked in the client's words.
+    // If another node may coordinate the group, keep the original request for forwarding.
     let original =
         host.state.cluster.is_some().then(|| Original { form, body: Bytes::copy_from_slice(frame.body) });
     host.ask_group(now, from, form.into(), ask, original, effects)
 }
 
-/// What a request about groups asks; none if it is about something else.
+/// Decodes a group request. Returns `None` if `api` is not a group API.
 ///
 /// # Errors
-/// When its body is none.
+/// Returns an error if the body is malformed.
 pub(crate) fn question(api: Api, body: &[u8]) -> Result<Option<Request>, FrameError> {
     Ok(Some(match api {
         Api::JoinGroup => join(frame::decode(body)?),
@@ -68,7 +68,7 @@ pub(crate) fn question(api: Api, body: &[u8]) -> Result<Option<Request>, FrameEr
         Api::GroupHeartbeat => Request::Heartbeat(caller(frame::decode::<GroupHeartbeatRequest>(body)?.from)),
         Api::LeaveGroup => leave(frame::decode(body)?),
         Api::CommitOffsets => Request::Commit(commit(frame::decode(body)?)),
-        // Only another node asks so, which has asked the coordinator of the transaction.
+        // Only other nodes send this, after checking with the transaction's coordinator.
         Api::CommitInTransaction => {
             let EnrolledCommit { holder, enrolled, commit: offsets } = frame::decode(body)?;
             Request::CommitInTransaction(Enrolment { holder, enrolled }, commit(offsets))
@@ -90,13 +90,13 @@ pub(crate) fn question(api: Api, body: &[u8]) -> Result<Option<Request>, FrameEr
 }
 
 impl Form {
-    /// Groups were listed, by name.
+    /// Encodes a list of groups, sorted by name.
     pub(crate) fn listing(self, groups: Result<Vec<GroupListing>, GroupError>) -> Bytes {
         let (error, groups) = split(groups);
         self.encode(&ListGroupsResponse { error, groups })
     }
 
-    /// A coordinator has answered; every native request asks one question.
+    /// Encodes a coordinator's response. Every native request maps to exactly one group request.
     pub(crate) fn group_answer(self, answer: Answer) -> Bytes {
         match answer {
             Answer::Join(joined) => self.encode(&joined_body(joined)),
@@ -112,7 +112,7 @@ impl Form {
                 self.encode(&GroupResults { error, results: results.iter().map(number).collect() })
             }
             Answer::FetchOffsets(topics) => {
-                // Released clients know this code, and ask again.
+                // Released clients know this code, and retry.
                 let is_stable =
                     |topics: &[TopicOffsets]| topics.iter().all(|topic| topic.unstable.is_empty());
                 let (error, topics) = split(topics.and_then(|topics| {
@@ -136,7 +136,7 @@ impl Form {
     }
 }
 
-/// The groups of another node, by name, in the frame that it has made for a client.
+/// Decodes another node's groups, sorted by name, from the frame that it encoded for a client.
 pub(crate) fn listings(frame: &[u8]) -> Result<Vec<GroupListing>, GroupError> {
     let told = frame::split(frame, u32::MAX).ok().flatten();
     let told = told.and_then(|(frame, _)| frame::decode::<ListGroupsResponse>(frame.body).ok());
@@ -201,7 +201,7 @@ fn fetch(request: CommittedOffsetsRequest) -> Request {
     let topics = request.partitions.map(|partitions| {
         partitions.into_iter().map(|partition| (partition.topic, vec![partition.partition])).collect()
     });
-    // Who asks for all is a tool, and reads nothing.
+    // A client that requests all offsets is a tool rather than a consumer.
     let wants_stable = topics.is_some();
     Request::FetchOffsets(FetchOffsets { group: request.group, topics, member: None, wants_stable })
 }
@@ -215,7 +215,7 @@ fn caller(from: GroupCaller) -> Caller {
     Caller { group, member, instance, generation }
 }
 
-/// The error's number, and what there is to say without one.
+/// Splits a result into an error code and a value, which is the default on error.
 fn split<T: Default>(result: Result<T, GroupError>) -> (u16, T) {
     match result {
         Ok(value) => (0, value),
@@ -227,7 +227,7 @@ fn number(result: &Result<(), GroupError>) -> u16 {
     result.as_ref().map_or_else(code, |()| 0)
 }
 
-/// Both protocols have the same numbers, but the native one has only one for a producer that is fenced.
+/// Returns the native code of a group error. The codes are Kafka's, except that there is only one for a fenced producer.
 fn code(error: &GroupError) -> u16 {
     match error {
         GroupError::FencedProducer => TransactionErrorCode::Fenced.number(),
@@ -280,7 +280,7 @@ fn offsets(topic: TopicOffsets) -> impl Iterator<Item = GroupOffset> {
     })
 }
 
-/// A group as clients are told of it in a list.
+/// Converts a group summary to an entry of a group list.
 pub(crate) fn listed(group: GroupSummary) -> GroupListing {
     GroupListing {
         group: group.group.to_string(),

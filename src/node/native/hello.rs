@@ -1,5 +1,5 @@
-//! Hello: both sides agree on a version, and the client learns where each shard listens. Who begins with something else is turned
-//! away.
+//! The hello handshake: both sides agree on a version, and the client learns where each shard listens. A client that starts with anything
+//! else is rejected.
 
 use core::time::Duration;
 
@@ -19,8 +19,8 @@ use crate::host::connection::{Connection, Phase};
 use crate::host::dispatch::Flow;
 use crate::host::requester::Requester;
 
-/// Closes a connection whose client speaks another protocol. It gets no answer: a Kafka client would take the beginning of one for
-/// a length of more than a gigabyte, and make room for that.
+/// Closes a connection whose client uses another protocol. No response is sent: a Kafka client would read its first bytes as a length of
+/// over a gigabyte, and allocate that much.
 pub(super) fn turn_stranger_away(clients: &mut Clients, now: Now, from: &Requester, bytes: &[u8]) -> bool {
     if bytes.len() < KNOWN_BY_BYTES || bytes.starts_with(&FIRST_BYTES) {
         return false;
@@ -42,7 +42,7 @@ pub(super) fn turn_stranger_away(clients: &mut Clients, now: Now, from: &Request
     true
 }
 
-/// Tells a client whose connection is one too many which limit that is, and closes it. Whether it is.
+/// If a connection is over a limit, tells the client which limit and closes it. Returns whether it was.
 pub(super) fn turn_unseated_away(
     host: &mut ShardHost,
     now: Now,
@@ -103,7 +103,7 @@ pub(super) fn native_hello(host: &mut ShardHost, now: Now, from: &Requester, fra
         broker_version: env!("CARGO_PKG_VERSION").to_owned(),
     };
     host.clients.connections.entry(from.connection).and_modify(Connection::greet);
-    // Its quota outlasts an upgrade.
+    // Strip the version, so that the client's quota survives an upgrade.
     let name = client_name.strip_suffix(&client_version).and_then(|name| name.strip_suffix('/'));
     host.clients.name_client(from.connection, name.unwrap_or(&client_name));
     reply(&mut host.clients, from, frame, &response)

@@ -1,4 +1,4 @@
-//! Hot partitions. Keys are users' data: only who may read a topic is told them.
+//! The native API for hot partitions. Keys are user data, so they are shown only to clients that may read the topic.
 
 use ringmain_access::permissions::{Operation, Resource};
 use ringmain_shard::effect::Effects;
@@ -26,7 +26,7 @@ pub(super) fn native_hot(
     host.stats(from, Form::of(frame).into(), Question::Heat { this_node_only }, &all, effects)
 }
 
-/// What a client may see of what shards have told.
+/// Builds the response from the shards' reports, filtered to what the client may see.
 pub(super) fn hot_partitions(
     host: &ShardHost,
     from: &Requester,

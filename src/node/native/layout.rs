@@ -1,4 +1,4 @@
-//! Where partitions are; moves, nodes that leave, and going on without lost disks.
+//! The native APIs for partition placement, reassignment, decommissioning and recovery from lost disks.
 
 use ringmain_metadata::controller::{Command, Refusal};
 use ringmain_metadata::layout::{LayoutChange, Move};

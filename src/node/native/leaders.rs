@@ -1,4 +1,4 @@
-//! Leaders: for clients that go to them, instead of having everything sent on.
+//! Reports partition leaders, for clients that connect to them directly instead of relying on forwarding.
 
 use ringmain_wire::ids::{NodeId, PartitionId, ShardId, TopicId};
 use ringmain_wire::native::cluster::NO_NODE;
@@ -20,7 +20,7 @@ fn partition_leader(state: &ShardState, partition: PartitionId) -> PartitionLead
     }
 }
 
-/// The shard of a node that owns a partition there.
+/// Returns the shard that owns a partition on `node`.
 fn shard_on(state: &ShardState, node: NodeId, partition: PartitionId) -> Option<ShardId> {
     if node == state.identity.node {
         return Some(state.owner(partition));

@@ -1,4 +1,4 @@
-//! ListAcls: all permissions.
+//! The ListAcls API: lists all ACLs.
 
 use ringmain_access::permissions::{Acl, Force};
 use ringmain_coordinators::groups::Allowance;
@@ -12,10 +12,10 @@ use crate::host::dispatch::Flow;
 use crate::host::long_answers::LongAnswer;
 use crate::host::requester::Requester;
 
-/// Permissions that are told in the time of a step.
+/// The number of ACLs listed per step.
 const ACLS_A_STEP: usize = 4;
 
-/// An answer in the making.
+/// A response that is being built.
 #[derive(Debug)]
 struct Told {
     form: Form,

@@ -1,4 +1,4 @@
-//! ListOffsets.
+//! The native ListOffsets API.
 
 use bytes::Bytes;
 use ringmain_shard::effect::Effects;
@@ -21,7 +21,7 @@ use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::host::requester::Requester;
 
-/// Partitions that one request may look into.
+/// Maximum number of partitions per request.
 const PARTS_MAX: usize = 256;
 
 pub(super) fn native_list_offsets(

@@ -1,4 +1,4 @@
-//! ListTopics: all topics in short.
+//! The ListTopics API: lists a summary of each topic.
 
 use ringmain_access::permissions::Resource;
 use ringmain_coordinators::groups::Allowance;
@@ -15,12 +15,12 @@ use crate::host::dispatch::Flow;
 use crate::host::long_answers::LongAnswer;
 use crate::host::requester::Requester;
 
-/// An answer in the making.
+/// A response that is being built.
 #[derive(Debug)]
 struct Told {
     form: Form,
     from: Requester,
-    /// Whether the broker's own are wanted as well.
+    /// Whether to include internal topics.
     internal: bool,
     walk: TopicWalk,
     topics: Vec<TopicSummary>,

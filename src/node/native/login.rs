@@ -1,4 +1,4 @@
-//! Native clients say who they are.
+//! The Login API: authenticates native clients.
 
 use ringmain_access::login::{Demand, Step, Way};
 use ringmain_access::scram::Refusal;
@@ -22,7 +22,7 @@ pub(super) fn native_login(host: &mut ShardHost, now: Mono, from: &Requester, fr
     };
     let header = frame.header;
     if host.access.login_desk.logins.demand == Demand::Off {
-        // Who may do everything without it has no reason to fail for that.
+        // Without authentication the client may do everything, so this error need not be fatal for it.
         let problem = "nobody logs in to this broker; it is started without --auth";
         refuse(
             &mut host.clients,
@@ -35,7 +35,7 @@ pub(super) fn native_login(host: &mut ShardHost, now: Mono, from: &Requester, fr
         return Flow::Next;
     }
     if let Some(mechanism) = mechanism_of(mechanism) {
-        // The first message begins it, the second goes on.
+        // The first message starts the login, and the second continues it.
         host.clients.begin_login(now, from, Way::Scram(mechanism));
     }
     match host.go_on_with_login(now, from, &message) {
@@ -52,7 +52,7 @@ pub(super) fn native_login(host: &mut ShardHost, now: Mono, from: &Requester, fr
     }
 }
 
-/// What a client is told who is not let in.
+/// Returns the error code and message for a rejected login.
 pub(super) const fn told(refusal: Refusal) -> (ErrorCode, &'static str) {
     match refusal {
         Refusal::NotNow => (

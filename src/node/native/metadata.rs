@@ -1,4 +1,5 @@
-//! Metadata and leaders: the shards that own partitions here, and for clients that go to them the nodes that lead them.
+//! The Metadata and Leaders APIs: report the local shard that owns each partition and, for clients that connect to leaders, the leading
+//! node.
 
 use std::collections::BTreeSet;
 
@@ -23,41 +24,41 @@ use crate::host::dispatch::Flow;
 use crate::host::long_answers::LongAnswer;
 use crate::host::requester::Requester;
 
-/// Most partitions that one answer describes.
+/// Maximum number of partitions per response.
 const ANSWER_PARTITIONS_MAX: u64 = 200_000;
-/// Partitions that are told of in the time of a step.
+/// The number of partitions described per step.
 const PARTITIONS_A_STEP: usize = 8;
 
-/// An answer in the making.
+/// A response that is being built.
 #[derive(Debug)]
 struct Told {
     form: Form,
     from: Requester,
     left: Left,
     topics: Vec<TopicMetadata>,
-    /// Those of the topics, where they are wanted.
+    /// The leaders of `topics`, if requested.
     leaders: Option<Vec<TopicLeaders>>,
     partitions: u64,
 }
 
-/// Topics that are still to be told of.
+/// The topics that remain to be described.
 #[derive(Debug)]
 enum Left {
     All(TopicWalk),
     These(BTreeSet<String>),
 }
 
-/// What comes next.
+/// The next topic of a response.
 enum Next {
     Topic(TopicMetadata),
-    /// One that is not told of.
+    /// A topic that is omitted.
     Hidden,
 }
 
 pub(super) fn native_metadata(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
     let Some(request) = decode::<MetadataRequest>(&mut host.clients, from, frame) else { return Flow::Next };
     let with_leaders = frame.header.api == Api::Leaders.number();
-    // Who wants leaders as well goes by what this node knows.
+    // A request that includes leaders is served from whatever this node knows.
     if request.topics.is_none() && !with_leaders && refuses_to_list(host, from, frame) {
         return Flow::Next;
     }
@@ -71,7 +72,7 @@ pub(super) fn native_metadata(host: &mut ShardHost, from: &Requester, frame: &Fr
 }
 
 impl Told {
-    /// The next topic; none behind the last.
+    /// Returns the next topic, or `None` after the last.
     fn next(&mut self, host: &ShardHost) -> Option<Next> {
         let Self { from, left, .. } = self;
         let is_fenced = host.is_fenced() && !from.is_node_itself;
@@ -110,7 +111,7 @@ impl Told {
     fn finish(&mut self, host: &ShardHost) -> Bytes {
         if self.is_too_much() {
             let message = format!(
-                "an answer would have {} partitions, more than {ANSWER_PARTITIONS_MAX}; ask for fewer topics",
+                "the response would have {} partitions, more than {ANSWER_PARTITIONS_MAX}; ask for fewer topics",
                 self.partitions
             );
             return self.form.refuse(&Refusal { reason: Reason::InvalidRequest, message });
@@ -138,7 +139,7 @@ impl LongAnswer for Told {
             left.spend(topic.partitions.len() / PARTITIONS_A_STEP);
             self.partitions += topic.partitions.len() as u64;
             if self.is_too_much() {
-                // The rest is only counted.
+                // The remaining partitions are only counted.
                 self.topics.clear();
                 continue;
             }

@@ -1,5 +1,5 @@
-//! The native protocol at the edge: frames to neutral requests, results to frames. A file an API, or a few that belong
-//! together; their messages are in [`ringmain_wire::native`].
+//! The native protocol layer: converts frames to protocol-independent requests, and results to frames. Each file handles one API or a few
+//! related ones; their messages are in [`ringmain_wire::native`].
 
 mod errors;
 mod fence;
@@ -68,10 +68,10 @@ use crate::native::transactions::{
 use crate::native::users::{native_alter_user, native_list_users};
 use crate::native::vouching::{native_check_password, native_vouch};
 
-/// Largest body of a request: far above any sensible one, and small enough that what is kept of it costs little.
+/// Maximum size of a request body: far above any sensible one, but small enough that retaining it is cheap.
 const REQUEST_BODY_BYTES_MAX: usize = 1024 * 1024;
 
-/// What an answer repeats of its request.
+/// The response context: the request fields that a response echoes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Form {
     api: u16,
@@ -79,7 +79,7 @@ pub(crate) struct Form {
 }
 
 impl Form {
-    /// As another node was asked by its client.
+    /// Creates the context for a request that another node received from its client.
     pub(crate) const fn new(api: u16, correlation: u32) -> Self {
         Self { api, correlation }
     }
@@ -111,7 +111,7 @@ impl From<Form> for crate::host::reply::Form {
     }
 }
 
-/// Deals with the native frame at the front of `bytes`. `None`: it is not whole yet.
+/// Handles the native frame at the start of `bytes`. Returns `None` if it is incomplete.
 pub(crate) fn take_native_frame(
     host: &mut ShardHost,
     now: Now,
@@ -127,7 +127,7 @@ pub(crate) fn take_native_frame(
         Ok(Some((frame, length))) => Some((handle_native_frame(host, now, from, &frame, effects), length)),
         Ok(None) => None,
         Err(error) => {
-            // What follows cannot be trusted to be frames. Correlation 0: the header is not to be trusted either.
+            // The following bytes cannot be trusted to be frames. The correlation is 0 because the header cannot be trusted either.
             refuse(&mut host.clients, from, 0, 0, error.code(), &error.to_string());
             host.clients.connections.entry(from.connection).and_modify(Connection::close);
             None
@@ -153,7 +153,7 @@ fn handle_native_frame(
         let problem = if greeting {
             "a connection begins with hello"
         } else {
-            "a client sends hello once, and never an answer"
+            "a client sends hello once, and never a response"
         };
         refuse(&mut host.clients, from, header.api, header.correlation, ErrorCode::MalformedRequest, problem);
         host.clients.connections.entry(from.connection).and_modify(Connection::close);
@@ -257,7 +257,7 @@ fn handle_native_frame(
     }
 }
 
-/// The body of a request; answers the request if there is none to be had.
+/// Decodes a request body. On failure, responds with an error and returns `None`.
 fn decode<T: Body>(clients: &mut Clients, from: &Requester, frame: &Frame<'_>) -> Option<T> {
     match frame::decode::<T>(frame.body) {
         Ok(request) => Some(request),
@@ -268,19 +268,19 @@ fn decode<T: Body>(clients: &mut Clients, from: &Requester, frame: &Frame<'_>) -
     }
 }
 
-/// Answers a request whose body cannot be parsed.
+/// Rejects a request whose body cannot be parsed.
 fn refuse_body(clients: &mut Clients, from: &Requester, frame: &Frame<'_>, error: FrameError) {
     refuse(clients, from, frame.header.api, frame.header.correlation, error.code(), &error.to_string());
 }
 
-/// Answers a request at once.
+/// Responds to a request immediately.
 fn reply<T: Body>(clients: &mut Clients, from: &Requester, frame: &Frame<'_>, response: &T) -> Flow {
     let bytes = Form::of(frame).encode(response);
     clients.answer_at_once(from.connection, bytes);
     Flow::Next
 }
 
-/// Answers a request with an error.
+/// Responds to a request with an error.
 fn refuse(
     clients: &mut Clients,
     from: &Requester,

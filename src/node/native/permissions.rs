@@ -1,4 +1,4 @@
-//! Permissions on the native port: what each API needs, what becomes of permissions, and which there are.
+//! Authorizes requests on the native port, and handles the API that alters ACLs.
 
 use core::fmt::Display;
 
@@ -26,7 +26,7 @@ use crate::host::mail::Mail;
 use crate::host::permissions::words;
 use crate::host::requester::Requester;
 
-/// Whether a client may ask that at all; if not, it is told so.
+/// Whether a client may use this API at all. If not, responds with an error.
 pub(super) fn may_ask(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>, api: Api) -> bool {
     match registry::row(api).0 {
         Need::Nothing | Need::Named => true,
@@ -34,7 +34,7 @@ pub(super) fn may_ask(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>,
     }
 }
 
-/// Whether a client may do something; if not, it is told so.
+/// Whether a client may perform an operation. If not, responds with an error.
 pub(super) fn may(
     host: &mut ShardHost,
     from: &Requester,
@@ -49,7 +49,7 @@ pub(super) fn may(
     is_permitted
 }
 
-/// Whether a client may create a topic; if not, it is told so.
+/// Whether a client may create a topic. If not, responds with an error.
 pub(super) fn may_create(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>, name: &str) -> bool {
     let is_permitted = host.permits_topic(from, &name_of(frame), name);
     if !is_permitted {
@@ -67,7 +67,7 @@ pub(super) fn refuse_permission(clients: &mut Clients, from: &Requester, frame: 
     refuse(clients, from, frame.header.api, frame.header.correlation, ErrorCode::Unsupported, words);
 }
 
-/// Whether a client may ask that about a group and the topics that it names; if not, it is told so.
+/// Whether a client may make this request for a group and the topics that it names. If not, responds with an error.
 pub(super) fn may_ask_group(
     host: &mut ShardHost,
     from: &Requester,
@@ -95,7 +95,7 @@ pub(super) fn may_ask_group(
         }
         Request::Describe(_) => (Operation::Describe, Operation::Describe, Vec::new()),
         Request::Delete(_) => (Operation::Delete, Operation::Delete, Vec::new()),
-        // Groups that may not be seen are left out.
+        // Groups that the client may not see are omitted from the list.
         Request::List(_) => return true,
         Request::CommitInTransaction(..) | Request::EndTransaction(_) => {
             unreachable!("no client asks that itself")
@@ -112,7 +112,7 @@ pub(super) fn may_ask_group(
         && topics.into_iter().all(|topic| may(host, from, frame, of_topics, Resource::topic(topic)))
 }
 
-/// The answer to a question about a group, without offsets in topics that its client may not see. It may be another node's.
+/// Removes the offsets of topics that the client may not see from an encoded group response, which may come from another node.
 pub(crate) fn without_hidden_offsets(host: &ShardHost, from: &Requester, answer: Bytes) -> Bytes {
     let judge = host.judge();
     if !judge.is_strict() {
@@ -128,7 +128,7 @@ pub(crate) fn without_hidden_offsets(host: &ShardHost, from: &Requester, answer:
     if body.offsets.len() == count { answer } else { Form::of(&told).encode(&body) }
 }
 
-/// Why a client may not do that with the records of a partition. Native requests name topics by their ids.
+/// Returns why a client may not perform an operation on a partition's records, if so. Native requests name topics by ID.
 pub(crate) fn refuse_records(
     host: &ShardHost,
     from: &Requester,
@@ -142,7 +142,7 @@ pub(crate) fn refuse_records(
     if host.judge().is_open() {
         return None;
     }
-    // Another shard may have heard of a topic that is not known here.
+    // Another shard may already know a topic that this one does not.
     let Some(topic) = host.state.catalog.topic_of(partition) else {
         return Some(host.state.why_unknown().into());
     };

@@ -1,4 +1,4 @@
-//! Produce: the payload holds the batches, one after the other.
+//! The native Produce API. The payload holds the batches, concatenated.
 
 use bytes::Bytes;
 use ringmain_access::permissions::Operation;
@@ -92,7 +92,7 @@ impl Form {
     }
 }
 
-/// Why the client may not write to all the topics that a request names.
+/// Returns an error unless the client may write to every topic that the request names.
 fn refuse_write(host: &ShardHost, from: &Requester, request: &ArchivedProduceRequest) -> Option<Refusal> {
     request.parts.iter().find_map(|part| {
         let partition = PartitionId::new(TopicId(part.topic.0), PartitionIndex(part.partition.0.to_native()));
@@ -102,8 +102,7 @@ fn refuse_write(host: &ShardHost, from: &Requester, request: &ArchivedProduceReq
             return Some(Refusal { reason, message: message.unwrap_or_else(|| reason.to_string()) });
         }
         let topic = host.state.catalog.topic_of(partition).filter(|topic| topic.is_internal())?;
-        let message =
-            format!("topic {:?} is the broker's own; it can be read and not written to", topic.name);
+        let message = format!("topic {:?} is internal; it can be read but not written to", topic.name);
         Some(Refusal { reason: Reason::InvalidTopicName, message })
     })
 }

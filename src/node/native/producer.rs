@@ -1,4 +1,4 @@
-//! InitProducer: ids for idempotent producers.
+//! The InitProducer API: allocates IDs for idempotent producers.
 
 use bytes::Bytes;
 use ringmain_access::permissions::{ANY, Operation, Resource};

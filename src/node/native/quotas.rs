@@ -1,4 +1,4 @@
-//! Quotas: what becomes of some, and which there are.
+//! The native APIs that alter and list quotas.
 
 use ringmain_access::quotas::{AlterQuota, Entity, entry};
 use ringmain_coordinators::groups::Allowance;
@@ -18,7 +18,7 @@ use crate::host::long_answers::LongAnswer;
 use crate::host::mail::Mail;
 use crate::host::requester::Requester;
 
-/// A list in the making.
+/// A list response that is being built.
 #[derive(Debug)]
 struct Told {
     form: Form,

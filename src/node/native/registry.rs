@@ -1,4 +1,4 @@
-//! What each native API needs permission for, and whether it is audited. An API without a row does not compile.
+//! Declares the permission that each native API requires, and whether it is audited. An API without a row does not compile.
 
 use ringmain_access::permissions::Operation;
 use ringmain_wire::native::frame::Api;
@@ -8,11 +8,11 @@ use crate::host::audit::Impact;
 /// The permission that an API needs.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Need {
-    /// None.
+    /// No permission.
     Nothing,
     /// This operation on the cluster.
     Cluster(Operation),
-    /// It depends on what the request names, and the handler checks it.
+    /// Depends on the resources that the request names; the handler checks it.
     Named,
 }
 

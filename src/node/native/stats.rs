@@ -1,4 +1,4 @@
-//! What the shards of this node hold and have done, how long it took, and how the cluster stands.
+//! The native APIs for shard statistics, latencies and cluster state.
 
 use std::collections::BTreeMap;
 
@@ -49,7 +49,7 @@ pub(super) fn native_stats(
     host.stats(from, Form::of(frame).into(), question, &wanted, effects)
 }
 
-/// What the first shard knows of all nodes.
+/// Serves a cluster-wide query from the first shard.
 pub(super) fn native_of_first(
     host: &mut ShardHost,
     from: &Requester,
@@ -60,7 +60,7 @@ pub(super) fn native_of_first(
     host.stats(from, Form::of(frame).into(), question, &[ShardId(0)], effects)
 }
 
-/// What topics take on the disks of this node.
+/// Serves a query for the disk usage of topics on this node.
 pub(super) fn native_topic_sizes(
     host: &mut ShardHost,
     from: &Requester,
@@ -71,7 +71,7 @@ pub(super) fn native_topic_sizes(
     host.stats(from, Form::of(frame).into(), Question::Sizes, &all, effects)
 }
 
-/// Those of topics that a client may see.
+/// Sums the sizes by topic, for the topics that the client may see.
 fn topic_sizes(host: &ShardHost, from: &Requester, sizes: Vec<(PartitionId, u64)>) -> TopicSizesResponse {
     let mut by_topic: BTreeMap<TopicId, u64> = BTreeMap::new();
     for (partition, bytes) in sizes {
@@ -85,7 +85,7 @@ fn topic_sizes(host: &ShardHost, from: &Requester, sizes: Vec<(PartitionId, u64)
     TopicSizesResponse { topics: shown.map(|(id, bytes)| TopicSize { id, bytes }).collect() }
 }
 
-/// How the replicas of a topic stand.
+/// Serves a query for the state of a topic's replicas.
 pub(super) fn native_describe_replicas(
     host: &mut ShardHost,
     from: &Requester,

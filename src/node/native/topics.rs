@@ -1,4 +1,4 @@
-//! Topics: what is known of them is answered from this shard's catalog; what changes them goes to the controller.
+//! The native topic APIs. Reads are served from this shard's catalog; changes go to the controller.
 
 use bytes::Bytes;
 use ringmain_access::permissions::{Operation, Resource};
@@ -30,10 +30,10 @@ use crate::host::mail::Mail;
 use crate::host::permissions::internal_topics::shows_setting;
 use crate::host::requester::Requester;
 
-/// What a description names as the leader of a partition that has none now.
+/// The leader ID in the description of a partition that currently has no leader.
 const NO_LEADER: NodeId = NodeId(u32::MAX);
 
-/// Whether there are topics, perhaps, of which this node has yet to learn; then it has told the client to ask again.
+/// Whether this node may not know all topics yet. If so, tells the client to retry.
 pub(super) fn refuses_to_list(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> bool {
     let refusal = host.state.refuse_to_list();
     if let Some(Refusal { reason, message }) = &refusal {
@@ -89,7 +89,7 @@ pub(super) fn native_create_topic(
     if !may_create(host, from, frame, &request.name) {
         return Flow::Next;
     }
-    // Clients from before there were clusters say 1 where nobody asked for more: in a cluster that means its default.
+    // Clients that predate clusters send 1 when no replication factor was specified, so it means the cluster's default.
     let is_default =
         request.replication_factor == 1 && frame.header.api != Api::CreateTopicWithReplicas.number();
     let command = Command::Create(CreateTopic {
@@ -154,7 +154,7 @@ pub(super) fn native_delete_topic(
     change_partitions(host, now, from, frame, command, effects)
 }
 
-/// Asks the controller, if the client's quota has room for that.
+/// Submits a command to the controller if the client's mutation quota allows it.
 fn change_partitions(
     host: &mut ShardHost,
     now: Mono,
@@ -180,7 +180,7 @@ fn change_partitions(
     Flow::Next
 }
 
-/// The answer to a request that asked for one decision, as they all do.
+/// Encodes the response to a controller request. Every native request has exactly one decision.
 pub(crate) fn native_decision(
     host: &ShardHost,
     from: &Requester,
@@ -196,7 +196,7 @@ pub(crate) fn native_decision(
             }
         },
         Ok(Decided::Deleted(id)) => form.encode(&DeleteTopicResponse { id }),
-        // Who asked knows all the rest of it.
+        // The client already knows the result, so the response is empty.
         Ok(Decided::Valid)
             if [Api::AlterUser, Api::AlterAcls, Api::AlterQuota, Api::Reassign, Api::Decommission]
                 .map(Api::number)
@@ -222,7 +222,7 @@ pub(super) fn topic_metadata(state: &ShardState, topic: &Topic) -> TopicMetadata
     }
 }
 
-/// A topic, with those of its settings that the client may see.
+/// Describes a topic, with the settings that the client may see.
 fn description(host: &ShardHost, from: &Requester, topic: &Topic) -> TopicDescription {
     let shown = topic.configs.iter().filter(|(key, _)| shows_setting(host.judge(), from, &topic.name, key));
     let config = |(key, value): (&String, &String)| ConfigEntry { key: key.clone(), value: value.clone() };
@@ -238,7 +238,7 @@ fn description(host: &ShardHost, from: &Requester, topic: &Topic) -> TopicDescri
     }
 }
 
-/// People want to know who really leads a partition; clients only need a node that takes what they send.
+/// Fills in the actual leader, which operators want to see; clients only need a node that accepts their requests.
 fn with_leader(state: &ShardState, topic: &Topic, part: PartitionMetadata) -> PartitionMetadata {
     match state.leader_among(PartitionId::new(topic.id, part.index), &topic.copies(part.index)) {
         (Some(leader), leader_epoch) => PartitionMetadata { leader, leader_epoch, ..part },
@@ -253,7 +253,7 @@ fn partition_metadata(state: &ShardState, topic: &Topic) -> Vec<PartitionMetadat
             index: id.index,
             leader: state.identity.node,
             shard: state.owner(id),
-            // Of this node's shard, which sends on what another node leads.
+            // The epoch of this node's shard, which forwards requests for partitions that another node leads.
             leader_epoch: match copies.as_slice() {
                 [] => state.leader_epoch,
                 [only] if *only == state.identity.node && !topic.places.is_replicated(id.index) => {
@@ -261,7 +261,7 @@ fn partition_metadata(state: &ShardState, topic: &Topic) -> Vec<PartitionMetadat
                 }
                 _ => LeaderEpoch(-1),
             },
-            // Of several copies the leader's is sound, and the others are filled from it.
+            // With several replicas, the leader's is intact and the others are repaired from it.
             damaged: copies.len() <= 1 && state.damaged.contains(&id),
         }
     };

@@ -1,4 +1,5 @@
-//! Transactions: native bodies to questions for coordinators and leaders, on whichever node, and answers to bodies.
+//! The native transaction APIs: converts request bodies to requests for coordinators and leaders on any node, and their responses to
+//! bodies.
 
 use bytes::Bytes;
 use ringmain_access::permissions::{Operation, Resource};
@@ -145,7 +146,7 @@ pub(super) fn native_commit_in_transaction(
 }
 
 impl Form {
-    /// Coordinators or a leader have answered.
+    /// Encodes the responses of coordinators or of a leader.
     pub(crate) fn transactions(self, mut answers: Vec<Answer>) -> Bytes {
         if self.api == Api::ListTransactions.number() {
             return self.listed_transactions(answers);
@@ -157,7 +158,7 @@ impl Form {
             Some(Answer::Refused(code, message)) => {
                 TransactionResponse { error: code.number(), message, ..nothing }
             }
-            // Another node's, that fits no question.
+            // A response from another node that does not match the request.
             _ => TransactionResponse { error: Code::Unavailable.number(), ..nothing },
         };
         if self.api == Api::CommitInTransaction.number() {
@@ -191,7 +192,7 @@ impl Form {
     }
 }
 
-/// What it takes of a body at most, in bytes.
+/// Returns an upper bound on the encoded size of a description, in bytes.
 fn bytes_max(told: &TransactionDescription) -> usize {
     let topics = told.topics.iter().map(|topic| 48 + topic.name.len() + 4 * topic.partitions.len());
     112 + told.id.len() + topics.sum::<usize>()

@@ -1,4 +1,4 @@
-//! Users: what becomes of one, and which there are.
+//! The native APIs that alter and list users.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! The HTTP gateway of this node speaks for others: it says for whom, and has their passwords checked.
+//! Impersonation by this node's HTTP gateway: it declares which caller it acts for, and has callers' passwords checked.
 
 use core::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
@@ -26,8 +26,8 @@ use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::host::requester::Requester;
 
-/// What anybody else is told.
-const NOT_FOR_CLIENTS: &str = "only the HTTP gateway of this node speaks for others";
+/// The error message for any other client.
+const NOT_FOR_CLIENTS: &str = "only the HTTP gateway of this node may act for others";
 
 pub(super) fn native_vouch(host: &mut ShardHost, now: Mono, from: &Requester, frame: &Frame<'_>) -> Flow {
     let Some(VouchRequest { secret, caller }) = decode(&mut host.clients, from, frame) else {
@@ -40,7 +40,7 @@ pub(super) fn native_vouch(host: &mut ShardHost, now: Mono, from: &Requester, fr
             None => Ok((None, None, None)),
             Some(VouchedCaller { address, user, has_certificate }) => {
                 let user: Option<Arc<str>> = user.map(Arc::from);
-                // A certificate needs no record here to say who its holder is.
+                // Certificate authentication does not depend on the stored user record.
                 let logged_in = user.clone().filter(|_| !has_certificate);
                 let session = logged_in.map(|user| Session::new(user, Way::Plain, now, None));
                 let is_known = user.is_some() && has_certificate;
@@ -66,7 +66,8 @@ pub(super) fn native_vouch(host: &mut ShardHost, now: Mono, from: &Requester, fr
     }
 }
 
-/// Whether a caller is served who was this user when the gateway looked last. `stamp` stands for the password that it has shown.
+/// Checks that a caller whom the gateway last authenticated as `user` may still be served. `stamp` represents the password that it
+/// presented.
 fn check_vouched_user(host: &ShardHost, user: Option<&str>, stamp: &[u8]) -> Result<(), Refusal> {
     let is_served = match user {
         Some(name) => login_stamp(host, name).is_some_and(|current| current.0 == stamp),
@@ -113,7 +114,7 @@ pub(super) fn native_check_password(
     }
     let caller = from.clone().asking_for(address_of(address));
     let checked = match str::from_utf8(&password.0) {
-        // He has logged in long ago, and the user has changed since.
+        // The caller logged in earlier, and the user's credentials have changed since.
         Ok("") if stamp.is_some() && host.state.may_lack_topics() => Err(Refusal::NotNow),
         Ok("") if stamp.is_some() => Err(Refusal::WrongProof),
         Ok(password) => {
@@ -129,7 +130,7 @@ pub(super) fn native_check_password(
     Flow::Next
 }
 
-/// Stands for all ways in which a user can log in now; none where there is no such user.
+/// Returns a digest of all of a user's current credentials, or `None` if there is no such user.
 pub(crate) fn login_stamp(host: &ShardHost, name: &str) -> Option<Hidden> {
     let user = host.state.catalog.users().get(name).filter(|user| !user.logins.is_empty())?;
     let keys = user.logins.values().map(|kept| kept.keys().0);
@@ -138,7 +139,7 @@ pub(crate) fn login_stamp(host: &ShardHost, name: &str) -> Option<Hidden> {
 }
 
 impl Form {
-    /// A password was checked for the gateway.
+    /// Encodes the result of a password check for the gateway.
     pub(crate) fn password_checked(self, known: Result<Hidden, Refusal>) -> Bytes {
         match known {
             Ok(stamp) => self.encode(&CheckPasswordResponse { stamp }),

@@ -1,4 +1,4 @@
-//! The addresses at which a node may be, and which of them is dialled. Names are resolved at each dial.
+//! Tracks the possible addresses of a node, and which of them to dial. Names are resolved at each dial.
 
 use core::net::IpAddr;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,10 +18,10 @@ pub(super) enum Source {
 /// The known addresses of one node.
 #[derive(Debug)]
 pub(super) struct Addresses {
-    /// One at least.
+    /// Never empty.
     known: BTreeMap<Source, PeerAddress>,
     tried: Source,
-    /// The node there has refused this process as a copy, so they are not dialled again.
+    /// Sources whose node has rejected this process as a copy of another one. They are not dialled again.
     barred: BTreeSet<Source>,
 }
 
@@ -47,12 +47,13 @@ impl Addresses {
         &self.known[&self.tried]
     }
 
-    /// The address to dial; none if all are barred.
+    /// Returns the address to dial, or `None` if all are barred.
     pub(super) fn to_dial(&self) -> Option<(Source, &PeerAddress)> {
         (!self.barred.contains(&self.tried)).then(|| (self.tried, self.tried()))
     }
 
-    /// The address for people and clients. A name, which certificates may contain, is preferred to an IP address that was only seen.
+    /// Returns the address to show to operators and clients. A name, which certificates may contain, is preferred to an IP address that was
+    /// only seen.
     pub(super) fn told(&self) -> &PeerAddress {
         let mut configured = self.known.range(..Source::Seen).rev().map(|(_, address)| address);
         let named = configured.find(|address| ip_of(&address.host).is_none());
@@ -104,7 +105,7 @@ impl Addresses {
     }
 }
 
-/// The IP address that `host` spells, with or without brackets; none for a name.
+/// Parses `host` as an IP address, with or without brackets. Returns `None` for a name.
 pub fn ip_of(host: &str) -> Option<IpAddr> {
     host.trim_matches(['[', ']']).parse().ok()
 }

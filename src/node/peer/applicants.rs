@@ -1,5 +1,5 @@
-//! Nodes that ask to be members: a connection with one question and one answer. Who may is up to the cluster; here it is only checked that
-//! they could be talked to.
+//! Handles requests to join the cluster, each on a connection with one request and one response. The cluster decides on admission; this
+//! module only checks that the node is compatible.
 
 use core::net::IpAddr;
 
@@ -11,18 +11,18 @@ use ringmain_wire::peer::{Admission, Application, Kind, LAYOUT_VERSION, Reason, 
 
 use super::{Links, Proof};
 
-/// Somebody who waits for an answer.
+/// A node that is waiting for the response to its join request.
 #[derive(Debug)]
 pub struct Applicant {
-    /// On which it does.
+    /// The connection that it waits on.
     pub connection: ConnectionId,
-    /// What it has said; with the host that it comes from, where it has named none.
+    /// Its request; the host is filled in from the connection if it named none.
     pub application: Application,
-    /// The host at which it has found this node.
+    /// The host at which it reached this node.
     pub reached_at: String,
 }
 
-/// An address as it stands in front of a port.
+/// Formats an IP address as the host part of `host:port`.
 pub fn host_of(address: IpAddr) -> String {
     match address.to_canonical() {
         IpAddr::V4(address) => address.to_string(),
@@ -31,7 +31,7 @@ pub fn host_of(address: IpAddr) -> String {
 }
 
 impl Links {
-    /// Whoever has connected asks to be a member.
+    /// Handles a join request.
     pub(super) fn handle_application<M>(
         &mut self,
         connection: ConnectionId,
@@ -75,17 +75,17 @@ impl Links {
         Ok(Applicant { connection, application, reached_at: host_of(ends.local.ip()) })
     }
 
-    /// The next one who waits.
+    /// Returns the next waiting applicant.
     pub fn poll_applicant(&mut self) -> Option<Applicant> {
         self.applicants.pop_front()
     }
 
-    /// Tells one that it is a member, unless it has gone.
+    /// Notifies an applicant that it is admitted, unless it has disconnected.
     pub fn admit<M>(&mut self, connection: ConnectionId, admission: &Admission, effects: &mut Effects<M>) {
         self.answer_applicant(connection, encode(Kind::Admitted, admission, []), effects);
     }
 
-    /// Tells one that it is none.
+    /// Notifies an applicant that it is rejected.
     pub fn turn_down<M>(
         &mut self,
         connection: ConnectionId,

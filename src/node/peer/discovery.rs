@@ -1,8 +1,8 @@
 //! Finds nodes again after their IP addresses have changed, in two ways:
 //!
-//! - While a node cannot be reached, the seeds (the addresses of `--join`) are asked where the members are now.
-//! - A node that has a name is known by it in the metadata. The name may be meant for clients only, so it counts once another node has
-//!   resolved it and reached the node there.
+//! - While a node is unreachable, the seeds (the addresses of `--join`) are queried for the members' current addresses.
+//! - A node that has a name is recorded under it in the metadata. The name may be meant for clients only, so it counts only once another
+//!   node has resolved it and reached the node there.
 
 use core::time::Duration;
 
@@ -19,7 +19,7 @@ use super::{Links, PeerAddress};
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 /// The longest pause while a node is missing.
 const SEED_PAUSE_MAX: Duration = Duration::from_secs(4);
-/// The longest pause for a name that does not work. It may never.
+/// The longest pause for a name that does not work, and may never work.
 const NAME_PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// The state of both searches on one shard.
@@ -107,7 +107,8 @@ impl Links {
         }
     }
 
-    /// Probes the seeds, unless that was done a moment ago. A copy does not: its seeds lead to the original cluster.
+    /// Probes the seeds, unless that was done recently. A node on a copied data directory does not, because its seeds lead to the original
+    /// cluster.
     pub(super) fn probe_seeds(&mut self, now: Mono) {
         if self.discovery.seeds_in_flight > 0
             || self.this.cluster.is_none()
@@ -126,7 +127,7 @@ impl Links {
     pub(super) fn handle_seed_probed(&mut self, now: Mono, (host, port): (String, u16), outcome: Outcome) {
         self.discovery.seeds_in_flight -= 1;
         let Outcome::Identified(identity) = outcome else { return };
-        // A seed without a cluster may be a member that has lost its disk. A hello tells it so.
+        // A seed without a cluster may be a member that has lost its disk. A hello informs it of that.
         let lone = identity.from.cluster.is_none().then_some((identity.from.node, host, port));
         for (node, host, port) in identity.addresses.into_iter().chain(lone) {
             let address = PeerAddress { node, host, port };
@@ -143,7 +144,7 @@ impl Links {
         if !self.discovery.name_backoff.as_mut().is_some_and(|backoff| backoff.poll(now, NAME_PAUSE_MAX)) {
             return;
         }
-        // The port of the last shard: a proxy for clients may forward that of the first, but hardly all.
+        // Use the last shard's port: a proxy for clients may forward the first shard's port, but hardly all of them.
         let unrecorded = self.nodes.iter().filter(|(_, known)| has_unrecorded_name(known));
         let tests: Vec<_> = unrecorded
             .filter_map(|(&node, known)| Some((node, known.name.clone(), *known.ports.last()?)))
@@ -167,14 +168,14 @@ impl Links {
         }
     }
 
-    /// Dials `node` at the address of `source` at once, unless it is connected.
+    /// Dials `node` at the address of `source` immediately, unless it is connected.
     pub(super) fn prefer_address(&mut self, now: Mono, node: NodeId, source: Source) {
         if self.is_first_shard_up(node) {
             return;
         }
         let Some(known) = self.nodes.get_mut(&node) else { return };
         if known.addresses.select(source) {
-            // A dial to a former address would only time out.
+            // A dial to a previous address would only time out.
             self.dials.retain(|_, to| to.node != node);
             self.links.iter_mut().filter(|(to, _)| to.node == node).for_each(|(_, link)| link.redial(now));
             self.expect(Some(now));

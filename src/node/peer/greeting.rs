@@ -1,4 +1,4 @@
-//! Who talks to whom: what has to agree before two shards of two nodes exchange frames.
+//! Validates the handshake: what must match before shards of two nodes exchange frames.
 
 use core::fmt;
 
@@ -6,12 +6,12 @@ use ringmain_wire::ids::NodeId;
 use ringmain_wire::peer::{Hello, Introduction, Peer, Reason, Refusal, VERSION, VERSION_MIN, Welcome};
 use uuid::Uuid;
 
-/// Which shard this is.
+/// Returns the shard that an introduction describes.
 pub(super) const fn who(introduction: &Introduction) -> Peer {
     Peer { node: introduction.node, shard: introduction.shard }
 }
 
-/// The version to speak with whoever said hello, `version_min` at least, or why not to speak at all. `is_known` says which nodes are peers.
+/// Validates a hello. Returns the protocol version to use, at least `version_min`, or the refusal. `is_known` says which nodes are peers.
 pub(super) fn judge_hello(
     this: &Introduction,
     version_min: u16,
@@ -20,7 +20,7 @@ pub(super) fn judge_hello(
 ) -> Result<u16, Refusal> {
     let (here, from) = (who(this), who(&hello.from));
     let wanted = Peer { node: hello.node, shard: hello.shard };
-    // Nodes whose ids nobody has set all have the same, and look for others at each other's addresses.
+    // Nodes without a configured ID all have the same one, and look for their peers at each other's addresses.
     if from.node == here.node && (wanted == here || hello.from.disk != this.disk) {
         return refuse(Reason::SameNode, format_args!("two nodes have the id {}", here.node));
     }
@@ -46,7 +46,7 @@ pub(super) fn judge_hello(
     Ok(version)
 }
 
-/// Whether whoever answered hello is the one that was looked for.
+/// Checks that a welcome comes from the expected peer and is compatible.
 pub(super) fn judge_welcome(this: &Introduction, to: Peer, welcome: &Welcome) -> Result<(), Refusal> {
     let found = who(&welcome.from);
     if found != to {
@@ -62,7 +62,7 @@ pub(super) fn judge_welcome(this: &Introduction, to: Peer, welcome: &Welcome) ->
     check_cluster(this, &welcome.from)
 }
 
-/// Nodes that belong to no cluster yet talk to everybody: that is how they come into one.
+/// Checks that both nodes are in the same cluster. A node without a cluster accepts any peer, which is how it joins one.
 fn check_cluster(this: &Introduction, other: &Introduction) -> Result<(), Refusal> {
     match (this.cluster, other.cluster) {
         (Some(here), Some(there)) if here != there => {
@@ -81,7 +81,7 @@ fn refuse<T>(reason: Reason, words: fmt::Arguments<'_>) -> Result<T, Refusal> {
     Err(Refusal { reason: reason.number(), message: words.to_string() })
 }
 
-/// What to do about it, for whoever reads the log.
+/// Returns the advice to log with a refusal.
 pub(super) fn remedy(reason: u16) -> &'static str {
     match Reason::from_number(reason) {
         Some(Reason::Version) => {

@@ -1,4 +1,4 @@
-//! Hello and its answer, on both ends of a connection, and what shards learn of each other by it.
+//! The handshake between nodes, on both ends of a connection, and what shards learn about each other from it.
 
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::{ConnectionId, Received};
@@ -14,11 +14,11 @@ use super::members::listening_host;
 use super::problems::{Party, ReportWhen};
 use super::{Arrived, Links, Loss, Sender};
 
-/// What to do for who connects and is no node.
+/// Advice for a client that connects to the peer port.
 pub(super) const PORTS_OF_CLIENTS: &str = "; clients connect to the address of --native, --kafka or --http";
 
 impl Links {
-    /// Something has come back on a connection of this shard: the answer to hello, or its end.
+    /// Handles input on an outgoing connection: the response to hello, or end of stream.
     pub(super) fn handle_answer<M>(
         &mut self,
         now: Mono,
@@ -70,7 +70,7 @@ impl Links {
         }
         if !self.is_superseded(greeting) {
             self.learn(now, greeting, effects);
-            // It was reached at a known address, which is all that a probe would show.
+            // The peer was reached at a known address, which is all that a probe would show.
             self.accept_verified(now, to.node, process, effects);
         }
         let is_whole = self.links.iter().all(|(other, link)| other.node != to.node || link.is_up());
@@ -79,7 +79,7 @@ impl Links {
         }
     }
 
-    /// Whoever connected says hello. Who it is, if it is whole and fits and needs no verification.
+    /// Handles the first frame of an incoming connection. Returns the sender if it is a complete, valid hello that needs no verification.
     pub(super) fn handle_greeting<M>(
         &mut self,
         now: Mono,
@@ -132,7 +132,7 @@ impl Links {
                 }
                 let words = format!("is refused: {}{}", refusal.message, remedy(refusal.reason));
                 if self.is_claimed() {
-                    // For `cluster health`. The log is told by who takes the claim.
+                    // Recorded for `cluster health` only. The code that handles the claim logs it.
                     self.problems.handle(now, party, &words, ReportWhen::AtOnce);
                 } else if !matches!(
                     Reason::from_number(refusal.reason),
@@ -147,7 +147,7 @@ impl Links {
         }
     }
 
-    /// Takes `connection` as the one of the shard that has sent `greeting`, in place of an earlier one.
+    /// Accepts `connection` as the one from the shard that sent `greeting`, replacing any earlier one.
     pub(super) fn accept<M>(
         &mut self,
         now: Mono,
@@ -166,19 +166,19 @@ impl Links {
         incoming.greet(now, sender, greeting.process());
         let remote = incoming.ends.map(|ends| ends.remote.ip());
         self.note_seen(now, greeting, remote);
-        // A verified process is the current one whatever its generation: it may run on a restored directory.
+        // A verified process is the current one regardless of its generation: it may run on a restored directory.
         if self.needs_verification(greeting) || !self.is_superseded(greeting) {
             self.learn(now, greeting, effects);
         }
         Some(sender)
     }
 
-    /// Whether a later start on the same directory is known: then the greeting was delayed.
+    /// Whether a later run on the same directory is known, which means that the greeting was delayed.
     fn is_superseded(&self, greeting: &Greeting) -> bool {
         self.nodes.get(&greeting.from.node).is_some_and(|known| known.process.supersedes(&greeting.process()))
     }
 
-    /// A peer has said who it is: its shards are dialled where they listen.
+    /// Records what a peer reported about itself, and dials its shards at their ports.
     fn learn<M>(&mut self, now: Mono, greeting: &Greeting, effects: &mut Effects<M>) {
         let from = &greeting.from;
         let Some(node) = self.nodes.get_mut(&from.node) else { return };
@@ -204,7 +204,7 @@ impl Links {
     }
 }
 
-/// What a peer answers to hello.
+/// Parses and validates a peer's response to hello.
 fn read_answer(this: &Introduction, to: Peer, frame: &frame::Frame<'_>) -> Result<Greeting, Refusal> {
     let malformed = |error: frame::FrameError| not_a_node(&error);
     match Kind::from_number(frame.header.api) {
@@ -219,13 +219,13 @@ fn read_answer(this: &Introduction, to: Peer, frame: &frame::Frame<'_>) -> Resul
     }
 }
 
-/// Somebody has connected and does not begin as nodes do.
+/// Returns the refusal for an incoming connection that does not begin with a node's hello.
 fn no_hello(error: &frame::FrameError) -> Refusal {
     let message = format!("it does not speak the protocol between nodes ({error}){PORTS_OF_CLIENTS}");
     Refusal { reason: 0, message }
 }
 
-/// What was dialled does not answer as nodes do.
+/// Returns the refusal for a dialled endpoint that does not respond like a node.
 fn not_a_node(error: &frame::FrameError) -> Refusal {
     let message = format!(
         "the other end does not speak the protocol between nodes ({error}); is it a port for clients?"

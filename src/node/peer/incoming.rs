@@ -1,4 +1,4 @@
-//! Connections that other nodes have made: bytes into frames, which are read where they lie.
+//! Incoming connections from other nodes: splits their bytes into frames, which are read in place.
 
 use core::time::Duration;
 
@@ -12,41 +12,41 @@ use ringmain_wire::peer::{Kind, Peer};
 use super::instances::{Greeting, Process};
 use super::proof::Proof;
 
-/// Largest frame of the greeting: who has not said hello is made no room for.
+/// Maximum frame size during the handshake, so that unidentified peers get no large buffers.
 pub(super) const GREETING_BYTES_MAX: u32 = 16 * 1024;
-/// How long whoever connects may take to say hello.
+/// The time within which a new connection must send its hello.
 const HELLO_WITHIN: Duration = Duration::from_secs(5);
-/// From this size on a frame is received straight into a buffer of its own.
+/// Frames of at least this size are received directly into a dedicated buffer.
 const LARGE_FRAME_BYTES: usize = 16 * 1024;
 
-/// A shard of another node in one of that node's starts.
+/// A shard of another node, in one run of that node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Sender {
     /// The shard.
     pub peer: Peer,
-    /// The start, which rises with every one of them.
+    /// The node's generation, which increases with every restart.
     pub generation: u32,
 }
 
-/// One connection.
+/// One incoming connection.
 #[derive(Debug)]
 pub(super) struct Incoming {
-    /// Known once it has said hello.
+    /// The sender, known once its hello is accepted.
     from: Option<Sender>,
-    /// What it proves of that.
+    /// What the connection proves about the sender's identity.
     pub(super) proof: Proof,
     pub(super) ends: Option<Ends>,
-    /// Its maker has asked to be a member, instead of saying hello.
+    /// The other end sent a join request instead of a hello.
     pub(super) has_applied: bool,
     /// The process at the other end, once it is accepted.
     pub(super) process: Process,
     /// Its hello, while the process is being verified. Nothing is received meanwhile.
     pub(super) unverified: Option<Box<Greeting>>,
-    /// When its maker was last heard.
+    /// When data was last received from the other end.
     pub(super) heard: Mono,
-    /// The beginning of a frame; lent to the carrier while a large one is received.
+    /// A partial frame. The event loop holds this buffer while a large frame is received.
     received: BytesMut,
-    /// How many bytes lay in the buffer that the carrier has.
+    /// The number of bytes already in the buffer that the event loop holds.
     lent_bytes: usize,
 }
 
@@ -65,29 +65,29 @@ impl Incoming {
         }
     }
 
-    /// Who has made it.
+    /// Returns the sender, if it is known.
     pub(super) const fn from(&self) -> Option<Sender> {
         self.from
     }
 
-    /// Its maker has said hello, and is welcome.
+    /// Records that the sender's hello was accepted.
     pub(super) fn greet(&mut self, now: Mono, from: Sender, process: Process) {
         self.from = Some(from);
         self.process = process;
         self.heard = now;
     }
 
-    /// When it is closed unless it has said hello by then.
+    /// Returns when the connection is closed if no hello has been accepted by then.
     pub(super) fn deadline(&self) -> Option<Mono> {
         if self.from.is_none() { Some(self.heard + HELLO_WITHIN) } else { None }
     }
 
-    /// Bytes of frames that are not whole.
+    /// Returns the bytes held for incomplete frames.
     pub(super) fn held_bytes(&self) -> usize {
         self.received.len() + self.lent_bytes
     }
 
-    /// A receive has ended. `None`: its maker sends no more.
+    /// Handles a completed receive. Returns `None` at end of stream.
     pub(super) fn handle_received<'a>(
         &mut self,
         now: Mono,
@@ -120,13 +120,13 @@ impl Incoming {
         Some(Arrived { connection, from: self.from, data, consumed: 0, error: None })
     }
 
-    /// Puts back what no frame was found in.
+    /// Keeps the bytes that were not consumed as frames.
     pub(super) fn put_back(&mut self, arrived: Arrived<'_>) {
-        // Small: large frames are received to their end and no further.
+        // This copy is small: a large frame is received exactly to its end.
         self.received.extend_from_slice(&arrived.data.bytes()[arrived.consumed..]);
     }
 
-    /// The next receive: into a buffer of the carrier's, or straight into one for the rest of a large frame.
+    /// Returns the next receive: into a buffer of the event loop, or directly into the buffer of a large frame.
     pub(super) fn receive<M>(&mut self, connection: ConnectionId) -> Effect<M> {
         let rest = self.large_frame_bytes().filter(|&frame_bytes| frame_bytes > self.received.len());
         let into = rest.map(|frame_bytes| {
@@ -138,7 +138,7 @@ impl Incoming {
         Effect::Receive { connection, into }
     }
 
-    /// The length of the frame whose beginning lies here, if it is a large one.
+    /// Returns the length of the buffered partial frame if it is a large one.
     fn large_frame_bytes(&self) -> Option<usize> {
         let header = FrameHeader::parse(&self.received).ok()??;
         header.check_size(frame_bytes_max(self.from)).ok()?;
@@ -146,7 +146,7 @@ impl Incoming {
     }
 }
 
-/// Whether all that lies there is the beginning of a frame.
+/// Whether `bytes` hold only the beginning of a frame.
 fn is_for_nothing_yet(bytes: &[u8]) -> bool {
     match FrameHeader::parse(bytes) {
         Ok(Some(header)) => {
@@ -161,37 +161,37 @@ const fn frame_bytes_max(from: Option<Sender>) -> u32 {
     if from.is_some() { FRAME_BYTES_MAX_DEFAULT } else { GREETING_BYTES_MAX }
 }
 
-/// A frame of another node, borrowed from where it was received.
+/// A frame from another node, borrowed from the receive buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerFrame<'a> {
-    /// Who has sent it.
+    /// The sender.
     pub from: Sender,
-    /// What for.
+    /// The message kind.
     pub kind: Kind,
     /// Its archived body, not yet validated: see [`access`](frame::access).
     pub body: &'a [u8],
-    /// Batches, untouched.
+    /// The batches, unmodified.
     pub payload: &'a [u8],
-    /// The buffer that it lies in, if that lives longer than this.
+    /// The buffer that contains the frame, if it outlives this borrow.
     kept: Option<&'a Bytes>,
 }
 
 impl PeerFrame<'_> {
-    /// A part of the payload that lives on. Only what came in small frames is copied.
+    /// Returns an owned slice of the payload. Only data from small frames is copied.
     pub fn keep(&self, part: &[u8]) -> Bytes {
         self.kept.map_or_else(|| Bytes::copy_from_slice(part), |kept| kept.slice_ref(part))
     }
 }
 
-/// What has arrived on one connection. Its frames are to be taken out with [`next_frame`](Self::next_frame) until there is none
-/// left; then it goes back to [`Links::give_back`](super::Links::give_back), which receives on.
+/// The data received on one connection. Call [`next_frame`](Self::next_frame) until no frame is left, then pass this to
+/// [`Links::give_back`](super::Links::give_back), which continues receiving.
 #[derive(Debug)]
 pub struct Arrived<'a> {
     pub(super) connection: ConnectionId,
     pub(super) from: Option<Sender>,
     data: Data<'a>,
     consumed: usize,
-    /// What follows is no frame.
+    /// Set if the remaining bytes are not a valid frame.
     pub(super) error: Option<FrameError>,
 }
 
@@ -211,7 +211,7 @@ impl Data<'_> {
 }
 
 impl Arrived<'_> {
-    /// The next whole frame. Kinds that this version does not know are passed over.
+    /// Returns the next complete frame. Kinds that this version does not know are skipped.
     pub fn next_frame(&mut self) -> Option<PeerFrame<'_>> {
         let from = self.from?;
         loop {
@@ -227,7 +227,7 @@ impl Arrived<'_> {
         }
     }
 
-    /// The first frame of a connection.
+    /// Returns the first frame of a connection.
     pub(super) fn greeting(&mut self) -> Option<Frame<'_>> {
         split(&self.data, &mut self.consumed, &mut self.error, frame_bytes_max(None))
     }

@@ -1,9 +1,9 @@
-//! One process for each node. A restart, a move to another address and a copy of a running node's data directory all look alike in a
-//! hello, so the frames of a new process stay unread until the known addresses of its node have been probed:
+//! Ensures that only one process acts as each node. A restart, a move to another address and a copy of a running node's data directory all
+//! look alike in a hello, so the frames of a new process stay unread until the known addresses of its node have been probed:
 //!
 //! - The new process responds there: it has restarted, and is accepted.
-//! - Another process of the node responds: the new one is refused. A directory is locked by its process, so if both have the same disk id,
-//!   the new one runs on a copy. It then stops dialling that address, and cannot take the original's place when that restarts.
+//! - Another process of the node responds: the new one is refused. A directory is locked by its process, so if both have the same disk ID,
+//!   the new one runs on a copy. It then stops dialling that address, and cannot replace the original when that restarts.
 //! - No process of the node is there, and none is still sending: it has moved, and is accepted.
 //!
 //! The hello is welcomed before that, because two nodes that verify each other would otherwise both wait.
@@ -21,11 +21,11 @@ use super::incoming::Incoming;
 use super::probes::{Outcome, Purpose};
 use super::{Links, Loss, PeerAddress};
 
-/// A process on another disk is refused without a probe if the current one was heard within this time.
+/// A process on another disk is refused without a probe if the current one sent anything within this time.
 const ALIVE_WITHIN: Duration = Duration::from_secs(5);
-/// A process that cannot be dialled keeps its place if it was heard within this time.
+/// A process that cannot be dialled remains the current one if it sent anything within this time.
 const SENDING_WITHIN: Duration = Duration::from_millis(900);
-/// Copies of one node that are remembered. One that is forgotten is only verified again.
+/// Maximum number of duplicate processes remembered per node. One that is forgotten is merely verified again.
 const DUPLICATES_MAX: usize = 8;
 
 /// One process of a node.
@@ -33,7 +33,7 @@ const DUPLICATES_MAX: usize = 8;
 pub(super) struct Process {
     /// The id of its data directory.
     pub(super) disk: [u8; 16],
-    /// How often a process was started on that directory.
+    /// How many times a process has been started on that directory.
     pub(super) generation: u32,
     /// See [`Instance::id`].
     pub(super) instance: u64,
@@ -44,13 +44,13 @@ impl Process {
         Self { disk: from.disk, generation: from.generation, instance }
     }
 
-    /// Whether `self` is a later start on the directory of `other`.
+    /// Whether `self` is a later run on the directory of `other`.
     pub(super) fn supersedes(&self, other: &Self) -> bool {
         self.disk == other.disk && self.generation > other.generation
     }
 }
 
-/// What a peer has said about itself in a hello or a welcome.
+/// What a peer reported about itself in a hello or a welcome.
 #[derive(Clone, Debug)]
 pub(super) struct Greeting {
     pub(super) from: Introduction,
@@ -72,7 +72,7 @@ pub(super) struct Verification {
     candidate: Process,
     /// The address that is being probed.
     source: Source,
-    /// The addresses that are left, the next one last.
+    /// The addresses left to probe, in reverse order.
     remaining: Vec<(Source, PeerAddress)>,
 }
 
@@ -82,7 +82,7 @@ impl Links {
         self.instance.id = id.max(1);
     }
 
-    /// The id of the process that this shard takes for `node`, which may be its own node; 0 if there is none.
+    /// Returns the ID of the process that this shard regards as `node`, which may be its own node; 0 if there is none.
     pub fn instance_of(&self, node: NodeId) -> u64 {
         let own = if node == self.this.node { self.instance.id } else { 0 };
         self.nodes.get(&node).map_or(own, |known| known.process.instance)
@@ -110,7 +110,7 @@ impl Links {
         Ok(())
     }
 
-    /// Refuses a node that has found this process to be a copy.
+    /// Refuses a node that has found this process to run on a copied data directory.
     pub(super) fn check_not_barred(&self, node: NodeId) -> Result<(), Refusal> {
         if self.nodes.get(&node).is_some_and(|known| known.addresses.are_all_barred()) {
             let message = format!("a copy of node {} runs at this address", self.this.node);
@@ -171,7 +171,7 @@ impl Links {
                     return self.close_unverified(node, candidate, effects);
                 }
             }
-            // A frozen process still owns its node. The candidate tries again.
+            // A frozen process still owns its node ID. The candidate retries.
             Outcome::Unresponsive if known.process.disk == candidate.disk => {
                 return self.close_unverified(node, candidate, effects);
             }
@@ -202,7 +202,7 @@ impl Links {
         for connection in stale.map(|(connection, _)| connection).collect::<Vec<_>>() {
             self.hang_up(connection, effects);
         }
-        // After a power cut nothing else ends these until TCP gives up.
+        // After a power failure, nothing else closes these until TCP times out.
         let stale = self.links.iter().filter(|(to, link)| to.node == node && link.is_up_with_other(process));
         let stale: Vec<_> = stale.filter_map(|(&to, link)| Some((to, link.connection()?))).collect();
         for (to, connection) in stale {

@@ -1,4 +1,4 @@
-//! One outgoing connection, to one shard of another node: dialled, greeted, filled with frames, and dialled again.
+//! One outgoing connection to a shard of another node: connects, performs the handshake, sends frames and reconnects.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -11,37 +11,37 @@ use super::addresses::Source;
 use super::instances::Process;
 use super::{LinkEvent, Loss, Peer, Unsent};
 
-/// Bytes of frames that may wait for one connection, unless it is a single one.
+/// Maximum bytes of frames queued for one connection; a single frame may exceed it.
 pub const QUEUE_BYTES_MAX: usize = 18 << 20;
-/// How long a peer that has accepted a connection may take to answer hello.
+/// How long a peer that has accepted a connection may take to respond to hello.
 const GREETED_WITHIN: Duration = Duration::from_secs(2);
-/// How long it may take to accept what is sent at once; then the connection is cut, and what waits for it is let go.
+/// How long a peer may take to read one send. After that, the connection is closed and its queue dropped.
 const TAKEN_WITHIN: Duration = Duration::from_secs(10);
-/// Segments of one send.
+/// Maximum number of segments per send.
 const SEND_SEGMENTS_MAX: usize = 512;
-/// Bytes of one send, unless a single frame is larger.
+/// Maximum bytes per send, unless a single frame is larger.
 const SEND_BYTES_MAX: usize = 1 << 20;
 /// The first pause between two attempts; each further one is twice as long.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
-/// The longest.
+/// The longest pause between two attempts.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// A connection that stood for less was no success: pauses go on growing.
+/// A connection that lasted less than this does not reset the backoff.
 const STEADY_AFTER: Duration = Duration::from_secs(1);
 
-/// The way to one shard of another node.
+/// The link to one shard of another node.
 #[derive(Debug)]
 pub(super) struct Link {
     to: Peer,
     state: State,
-    /// Attempts since it last stood for a while.
+    /// Connection attempts since the last stable connection.
     attempts: u32,
-    /// Frames that wait.
+    /// Frames waiting to be sent.
     queue: VecDeque<Vec<Bytes>>,
     queue_bytes: usize,
-    /// The send under way on its connection.
+    /// The send in flight.
     sending: Option<Sending>,
     told: Reported,
-    /// Who answered hello last.
+    /// The process that last responded to hello.
     process: Option<Process>,
     /// Which address of its node was dialled last.
     pub(super) source: Source,
@@ -49,24 +49,24 @@ pub(super) struct Link {
 
 #[derive(Debug)]
 enum State {
-    /// Dialled at this time.
+    /// Waiting to dial at this time.
     Resting { until: Mono },
-    /// The outcome is on its way.
+    /// A connection attempt is in progress.
     Dialling,
-    /// Hello is on its way, or its answer.
+    /// Waiting for the response to hello.
     Greeting { connection: ConnectionId, until: Mono, answer: BytesMut },
-    /// Frames go out.
+    /// Frames can be sent.
     Up { connection: ConnectionId, since: Mono },
 }
 
-/// A send under way.
+/// A send in flight.
 #[derive(Clone, Copy, Debug)]
 struct Sending {
     bytes: usize,
     until: Mono,
 }
 
-/// What was last told of it.
+/// The last state that was reported as an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Reported {
     Nothing,
@@ -74,17 +74,17 @@ enum Reported {
     Lost(Loss),
 }
 
-/// What a link wants when its time has come.
+/// The action that a link needs at its deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Due {
-    /// A connection.
+    /// Open a connection.
     Dial,
-    /// The end of one whose peer is silent.
+    /// Close a connection whose peer is silent.
     Close(ConnectionId),
 }
 
 impl Link {
-    /// Dialled as soon as it can be.
+    /// Creates a link that is dialled as soon as possible.
     pub(super) fn new(to: Peer, now: Mono) -> Self {
         Self {
             to,
@@ -107,27 +107,27 @@ impl Link {
         }
     }
 
-    /// Whether frames go out.
+    /// Whether frames can be sent.
     pub(super) fn is_up(&self) -> bool {
         matches!(self.state, State::Up { .. })
     }
 
-    /// Whether it is connected to another process than `process`.
+    /// Whether the link is connected to a process other than `process`.
     pub(super) fn is_up_with_other(&self, process: Process) -> bool {
         self.is_up() && self.process != Some(process)
     }
 
-    /// Bytes that it holds: those that wait, and those being sent.
+    /// Returns the bytes that are queued or being sent.
     pub(super) fn held_bytes(&self) -> usize {
         self.queue_bytes + self.sending.map_or(0, |sending| sending.bytes)
     }
 
-    /// Frames of so many bytes may be added.
+    /// Returns how many more bytes of frames may be queued.
     pub(super) fn room(&self) -> usize {
         if self.is_up() { QUEUE_BYTES_MAX.saturating_sub(self.held_bytes()) } else { 0 }
     }
 
-    /// When [`poll_due`](Self::poll_due) gives something next.
+    /// Returns when [`poll_due`](Self::poll_due) next has an action.
     pub(super) fn deadline(&self) -> Option<Mono> {
         match &self.state {
             State::Resting { until } | State::Greeting { until, .. } => Some(*until),
@@ -136,21 +136,21 @@ impl Link {
         }
     }
 
-    /// The peer is there: no use in waiting.
+    /// Ends the backoff, because the peer is known to be up.
     pub(super) fn wake(&mut self, now: Mono) {
         if let State::Resting { until } = &mut self.state {
             *until = now;
         }
     }
 
-    /// Dials again at once unless it has a connection. The caller abandons the dial that is under way.
+    /// Dials again immediately unless there is a connection. The caller abandons any dial in progress.
     pub(super) fn redial(&mut self, now: Mono) {
         if self.connection().is_none() {
             self.state = State::Resting { until: now };
         }
     }
 
-    /// What its time has come for, if anything.
+    /// Returns the action that is due, if any.
     pub(super) fn poll_due(&mut self, now: Mono, events: &mut VecDeque<LinkEvent>) -> Option<Due> {
         if self.deadline().is_none_or(|deadline| deadline > now) {
             return None;
@@ -163,14 +163,15 @@ impl Link {
         Some(Due::Close(connection))
     }
 
-    /// It is connected: hello is being sent, and the answer read.
+    /// Records that the connection is established and the handshake has begun.
     pub(super) fn handle_connected(&mut self, now: Mono, connection: ConnectionId) {
         let until = now + GREETED_WITHIN;
         self.state = State::Greeting { connection, until, answer: BytesMut::new() };
         self.sending = Some(Sending { bytes: 0, until });
     }
 
-    /// All that has come back since hello, or nothing once it was answered: a peer says nothing more on this connection.
+    /// Buffers the response to hello and returns all of it so far. Returns `None` after the handshake, when a peer sends nothing more on
+    /// this connection.
     pub(super) fn handle_answer(&mut self, bytes: &[u8]) -> Option<&[u8]> {
         match &mut self.state {
             State::Greeting { answer, .. } => {
@@ -181,12 +182,13 @@ impl Link {
         }
     }
 
-    /// The peer is who it should be, and listens.
+    /// Completes the handshake with the expected peer.
     pub(super) fn handle_welcome(&mut self, now: Mono, process: Process, events: &mut VecDeque<LinkEvent>) {
         let Some(connection) = self.connection() else { return };
         self.state = State::Up { connection, since: now };
         let generation = process.generation;
-        // It was back before anybody was refused there, perhaps while this node stood still: what it did before has ended all the same.
+        // The peer restarted before any connection was refused, perhaps while this node was paused. Its previous process must still be
+        // reported as lost.
         if self.process.replace(process).is_some_and(|before| before != process)
             && matches!(self.told, Reported::Up | Reported::Lost(Loss::Closed))
         {
@@ -196,9 +198,9 @@ impl Link {
         events.push_back(LinkEvent::Up { peer: self.to, generation });
     }
 
-    /// There is no connection, or no more: what waited for it is gone, and it is dialled again after a pause.
+    /// Handles a failed or closed connection: drops the queued frames and schedules a reconnect after a pause.
     pub(super) fn lose(&mut self, now: Mono, loss: Loss, events: &mut VecDeque<LinkEvent>) {
-        // Who hangs up instead of answering hello has said nothing.
+        // A peer that disconnects instead of responding to hello counts as silent.
         let loss = if loss == Loss::Closed && !self.is_up() { Loss::Silent } else { loss };
         if let State::Up { since, .. } = self.state
             && now.since(since) >= STEADY_AFTER
@@ -220,7 +222,7 @@ impl Link {
         }
     }
 
-    /// Puts a frame behind those that wait.
+    /// Appends a frame to the queue.
     pub(super) fn send(&mut self, frame: Vec<Bytes>) -> Result<(), Unsent> {
         if !self.is_up() {
             return Err(Unsent::Down);
@@ -235,7 +237,7 @@ impl Link {
         Ok(())
     }
 
-    /// What is to be sent now, if anything waits and nothing is on its way.
+    /// Returns the next send, if frames are queued and no send is in flight.
     pub(super) fn poll_send(&mut self, now: Mono) -> Option<(ConnectionId, Vec<Bytes>)> {
         let State::Up { connection, .. } = self.state else { return None };
         if self.sending.is_some() {
@@ -256,7 +258,7 @@ impl Link {
         Some((connection, segments))
     }
 
-    /// The send under way is out.
+    /// Completes the send in flight.
     pub(super) fn handle_sent(&mut self) {
         self.sending = None;
     }

@@ -1,5 +1,5 @@
-//! Which nodes are peers, and where they are looked for. Those that the node was started with say whom to ask first; then nodes come and go
-//! with the metadata. One that has yet to hear of a member learns of it when that one connects.
+//! Tracks which nodes are peers, and their addresses. The peers given at startup are contacted first; after that, the set follows the
+//! metadata. A node that does not know a member yet learns of it when that member connects.
 
 use core::net::IpAddr;
 use std::collections::{BTreeMap, VecDeque};
@@ -14,10 +14,10 @@ use super::addresses::{Addresses, Source, ip_of};
 use super::instances::{Greeting, Process};
 use super::{LinkEvent, Links, Loss, PeerAddress, Proof, host_of};
 
-/// Most peers: far more than a cluster has members.
+/// Maximum number of peers: far more than a cluster has members.
 const PEERS_MAX: usize = 256;
 
-/// What the copies on a data directory of this name are called.
+/// Returns the ID of the replicas on the data directory with this disk ID.
 pub const fn copy_of(disk: [u8; 16]) -> u64 {
     let [a, b, c, d, e, f, g, h, ..] = disk;
     u64::from_le_bytes([a, b, c, d, e, f, g, h])
@@ -27,16 +27,16 @@ pub const fn copy_of(disk: [u8; 16]) -> u64 {
 #[derive(Debug)]
 pub(super) struct PeerNode {
     pub(super) addresses: Addresses,
-    /// The process that is taken for it; all zeroes before it was heard.
+    /// The process regarded as this node; all zeroes before first contact.
     pub(super) process: Process,
     /// Processes that were found to run on copies of its data directory, the latest first.
     pub(super) duplicates: VecDeque<Process>,
-    /// Of the protocol, the newest that both nodes speak; 0 before it was heard.
+    /// The newest protocol version that both nodes support; 0 before first contact.
     pub(super) version: u16,
     pub(super) software: String,
     /// The DNS name that it wants to be known by; empty if it has none.
     pub(super) name: String,
-    /// By shard; none before it was heard.
+    /// The port of each shard; empty before first contact.
     pub(super) ports: Vec<u16>,
 }
 
@@ -54,28 +54,28 @@ impl PeerNode {
     }
 }
 
-/// What is known of the members of the cluster besides where they are.
+/// What is known about the cluster's members besides their addresses.
 #[derive(Debug, Default)]
 pub(super) struct Roster {
-    /// Nodes that have left, with the disks that they had; none before the metadata says where nodes are.
+    /// Nodes that have left, with the disks that they had; `None` until the metadata has node addresses.
     former: Option<BTreeMap<NodeId, u64>>,
-    /// The cluster that peers are in, for a node that has yet to learn it.
+    /// The cluster that peers belong to, for a node that does not know its own yet.
     heard_of: Option<[u8; 16]>,
-    /// A peer has said that this node has left.
+    /// A peer has reported that this node was decommissioned.
     pub(super) is_dismissed: bool,
-    /// Nobody becomes a peer without the certificate of a node.
+    /// New peers must present a node certificate.
     pub(super) needs_certificate: bool,
-    /// The claim of a cluster that takes this node, which has no peers, for its member: see [`Links::poll_claim`].
+    /// The claim of a cluster that regards this node, which has no peers, as its member: see [`Links::poll_claim`].
     claimed_from: Option<String>,
     /// The entry of this node in `--peers`; its host is empty if that is not known.
     own_address: Option<PeerAddress>,
-    /// The metadata has this node at another address than `--peers`. This may be a restored copy, whose metadata describes the original
-    /// cluster, so the addresses in it do not count for the nodes in `--peers`.
+    /// The metadata has a different address for this node than `--peers`. This may be a restored copy whose metadata describes the original
+    /// cluster, so its addresses are ignored for the nodes in `--peers`.
     is_relocated: bool,
 }
 
 impl Links {
-    /// The same where only nodes with a certificate become members, if so asked.
+    /// Sets whether only nodes with a certificate may become members.
     #[must_use]
     pub fn with_certificates_needed(mut self, are_needed: bool) -> Self {
         self.roster.needs_certificate = are_needed;
@@ -87,17 +87,17 @@ impl Links {
         host.clone_into(&mut self.instance.host);
     }
 
-    /// Whether a peer has said that this node has been decommissioned.
+    /// Whether a peer has reported that this node was decommissioned.
     pub const fn is_dismissed(&self) -> bool {
         self.roster.is_dismissed
     }
 
-    /// The host at which a node is reached now.
+    /// Returns the host at which a node is currently connected.
     pub fn working_host(&self, node: NodeId) -> Option<&str> {
         Some(&self.nodes.get(&node).filter(|_| self.reaches(node))?.addresses.tried().host)
     }
 
-    /// The metadata says that members are there, and that these nodes have left.
+    /// Applies the membership from the metadata: the addresses of `members`, and the `former` nodes that have left.
     pub fn follow<M>(
         &mut self,
         now: Mono,
@@ -122,7 +122,7 @@ impl Links {
             }
         }
         for (&node, &disk) in former {
-            // Its number may be that of a later member, of which the metadata here has yet to tell.
+            // The ID may have been reused by a later member that the local metadata does not have yet.
             if self
                 .nodes
                 .get(&node)
@@ -134,7 +134,7 @@ impl Links {
         self.roster.former = Some(former.clone());
     }
 
-    /// A node may be found there.
+    /// Records a possible address of a node.
     pub(super) fn note_address(&mut self, now: Mono, source: Source, address: PeerAddress) {
         let node = address.node;
         if self.is_closed {
@@ -149,7 +149,7 @@ impl Links {
             return;
         }
         self.nodes.insert(node, PeerNode::new(Addresses::new(source, address)));
-        // The first shard listens where the node is found, and says where the others do.
+        // The first shard listens at the node's address, and reports the ports of the others.
         self.add(Peer { node, shard: ShardId(0) }, now);
     }
 
@@ -166,7 +166,7 @@ impl Links {
         connections.into_iter().for_each(|connection| self.hang_up(connection, effects));
     }
 
-    /// Whether who says hello is a peer, or a member of which this node has yet to hear.
+    /// Whether the sender of a hello is a peer, or a member that this node does not know yet.
     pub(super) fn is_peer(&self, hello: &Hello, proof: Proof) -> bool {
         let ours = self.this.cluster.or(self.roster.heard_of);
         let is_proven = proof != Proof::Plain || !self.roster.needs_certificate;
@@ -178,7 +178,7 @@ impl Links {
                 && self.nodes.len() < PEERS_MAX
     }
 
-    /// Whether [`poll_claim`](Self::poll_claim) has something to tell.
+    /// Whether [`poll_claim`](Self::poll_claim) has a claim to return.
     pub(super) const fn is_claimed(&self) -> bool {
         self.roster.claimed_from.is_some()
     }
@@ -193,13 +193,14 @@ impl Links {
         Ok(())
     }
 
-    /// The claim of a cluster since the last call, as `ID@ADDRESS`: the member that it expects here, and where the claiming node listens.
+    /// Returns a cluster's claim since the last call, as `ID@ADDRESS`: the member that it expects here, and where the claiming node
+    /// listens.
     pub const fn poll_claim(&mut self) -> Option<String> {
         self.roster.claimed_from.take()
     }
 
-    /// Refuses a cluster that looks for its member here and finds a node without peers: the member has lost its disk, and with it its id
-    /// and its seeds. Whoever could not become a peer is not believed.
+    /// Refuses a cluster that expects its member here and finds a node without peers: the member has lost its disk, and with it its ID and
+    /// its seeds. Claims from nodes that could not become peers are ignored.
     pub(super) fn check_claim(
         &mut self,
         hello: &Hello,
@@ -208,7 +209,7 @@ impl Links {
     ) -> Result<(), Refusal> {
         let (here, from) = (self.this.node, &hello.from);
         let is_alone = self.nodes.is_empty() && self.this.cluster.is_none();
-        // The ports of further shards may be ephemeral, and pass to unrelated nodes.
+        // The ports of the other shards may be ephemeral, and be reused by unrelated nodes.
         let is_claim = from.cluster.is_some() && hello.shard == ShardId(0);
         if !is_alone || !is_claim || proof == Proof::Plain && self.roster.needs_certificate {
             return Ok(());
@@ -220,7 +221,8 @@ impl Links {
         Err(Refusal { reason: Reason::Cluster.number(), message })
     }
 
-    /// A peer has connected from `remote`. In a cluster whose nodes never change, only what it was started with counts.
+    /// Records the address of a peer that has connected from `remote`. In a cluster with static membership, only the configured addresses
+    /// count.
     pub(super) fn note_seen(&mut self, now: Mono, greeting: &Greeting, remote: Option<IpAddr>) {
         let from = &greeting.from;
         let host = listening_host(&greeting.instance, remote);
@@ -233,7 +235,8 @@ impl Links {
     }
 }
 
-/// The host at which a process that has connected from `remote` listens: the IP address that it has bound, if that is reachable from here.
+/// Returns the host at which a process that connected from `remote` listens: the IP address that it has bound, if that is reachable from
+/// here.
 pub(super) fn listening_host(instance: &Instance, remote: Option<IpAddr>) -> Option<String> {
     let is_reachable =
         |bound: &IpAddr| !bound.is_loopback() || remote.is_some_and(|remote| remote.is_loopback());

@@ -1,14 +1,13 @@
-//! The connections of one shard with the shards of other nodes: logic without IO.
+//! Manages one shard's connections to the shards of other nodes. Logic without IO.
 //!
-//! Must never import: sockets, files, clocks, randomness, threads. [`Links`] keeps a connection to its `partners` on each peer
-//! node, and dials again whatever happens. Only this shard speaks on those; what the others say comes in on connections of
-//! their own. So frames to one peer arrive in the order in which they were sent, or not at all: a connection that ends loses
-//! what was under way, which is told and left to the protocol above. It also sends what shows that a node is alive; here
-//! silence is only noticed when it keeps something from being sent.
+//! Must never import: sockets, files, clocks, randomness, threads. [`Links`] keeps a connection to its `partners` on each peer node, and
+//! always reconnects. Only this shard sends on those; the peers' frames arrive on their own connections. Frames to one peer therefore
+//! arrive in order or not at all: a closed connection loses the frames in flight, which is reported and left to the protocol above. That
+//! protocol also sends the heartbeats; this layer notices silence only when it blocks a send.
 //!
-//! Reading order: `link` (the way there), `incoming` (the way back), `hello` (how both begin), `greeting` (who talks to whom),
-//! `members` (who the others are), `addresses` and `discovery` (where they are), `instances` (which process is which node), `probes`,
-//! `applicants` (who wants to be one), `problems` (what the log says of them).
+//! Reading order: `link` (outgoing connections), `incoming` (incoming ones), `hello` (the handshake), `greeting` (handshake validation),
+//! `members` (the set of peers), `addresses` and `discovery` (their addresses), `instances` (which process is which node), `probes`,
+//! `applicants` (join requests), `problems` (logging).
 
 mod addresses;
 mod applicants;
@@ -50,18 +49,18 @@ use probes::{Outcome, Probes};
 use problems::{Party, Problems, ReportWhen};
 pub use proof::Proof;
 
-/// How long a connection may take to be made. A packet that is lost is sent again after a second, which a new attempt beats.
+/// The connect timeout. A lost packet is retransmitted after a second, so a new attempt is faster than waiting.
 const DIALLED_WITHIN: Duration = Duration::from_secs(1);
 
-/// Where nodes look for each other unless they are told another port.
+/// The default port for connections between nodes.
 pub const RPC_PORT_DEFAULT: u16 = 33_092;
 
-/// Where another node is found.
+/// The address of another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerAddress {
     /// The node.
     pub node: NodeId,
-    /// Host, as an address or a name; one with colons stands in brackets.
+    /// The host, as an IP address or a name; one with colons is enclosed in brackets.
     pub host: String,
     /// Port at which its first shard listens for other nodes.
     pub port: u16,
@@ -73,63 +72,63 @@ impl fmt::Display for PeerAddress {
     }
 }
 
-/// What became of the way to a peer.
+/// A change in the state of the link to a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkEvent {
-    /// Frames to it are taken from now on.
+    /// The link accepts frames from now on.
     Up {
         /// The peer.
         peer: Peer,
-        /// Its node's start.
+        /// The generation of the peer's node.
         generation: u32,
     },
-    /// They are not, or no longer; what was under way may be lost.
+    /// The link is down; frames in flight may be lost.
     Lost {
         /// The peer.
         peer: Peer,
-        /// How that shows.
+        /// How the failure was detected.
         loss: Loss,
     },
 }
 
-/// How it shows that a peer cannot be reached. Each is told when it becomes so, not with every attempt.
+/// Why a peer is unreachable. Reported when it changes, not on every attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Loss {
-    /// The connection ended; whether the peer did shows at once, because it is dialled again.
+    /// The connection closed. The immediate reconnect shows whether the peer is gone.
     Closed,
-    /// Its host says that nobody listens: the process is gone, or not there yet.
+    /// The connection was refused: the process is gone, or not up yet.
     Refused,
-    /// It does not answer, takes nothing, or does not want to talk.
+    /// The peer does not respond, does not read, or rejects this node.
     Silent,
 }
 
-/// Why a frame was not taken.
+/// Why a frame was not accepted for sending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unsent {
     /// There is no connection.
     Down,
-    /// As much waits for it as may.
+    /// The send queue is full.
     Full,
 }
 
-/// How it stands with another node.
+/// The state of the connections to another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerStatus {
     /// The node.
     pub node: NodeId,
-    /// Where it is looked for.
+    /// The node's address.
     pub address: PeerAddress,
-    /// Its software version; empty before it was ever heard.
+    /// Its software version; empty before first contact.
     pub software: String,
-    /// Its shards, as it said; 0 before it was ever heard.
+    /// The number of shards that it reported; 0 before first contact.
     pub shards: u16,
-    /// Those that this shard is connected to.
+    /// The number of its shards that this shard is connected to.
     pub connected: u16,
-    /// What keeps them apart, in words.
+    /// A description of what prevents the connection, if anything.
     pub problem: Option<String>,
 }
 
-/// The connections of one shard. Owned by it; its view of the others is its own.
+/// The peer connections of one shard. Owned by the shard, which has its own view of the other nodes.
 #[derive(Debug)]
 pub struct Links {
     this: Introduction,
@@ -141,19 +140,19 @@ pub struct Links {
     dials: BTreeMap<DialToken, Peer>,
     dialled: u64,
     events: VecDeque<LinkEvent>,
-    /// Peers whose connection to this shard has ended.
+    /// Peers whose connection to this shard has closed.
     hung_up: Vec<Peer>,
     problems: Problems,
     /// Links with frames that may be sent.
     touched: Vec<Peer>,
-    /// Nothing is due before.
+    /// No timer is due before this time.
     due: Option<Mono>,
     is_closed: bool,
-    /// The oldest version of the protocol that others may speak.
+    /// The oldest protocol version that peers may use.
     version_min: u16,
-    /// They have to encrypt.
+    /// Peers must use TLS.
     needs_tls: bool,
-    /// Peers that have shown their certificate since this node started.
+    /// Peers that have presented their certificate since this node started.
     certified: BTreeSet<NodeId>,
     roster: Roster,
     applicants: VecDeque<Applicant>,
@@ -162,7 +161,8 @@ pub struct Links {
 }
 
 impl Links {
-    /// Of the shard that says `this` of itself, to the shards of `peers`. An entry for its own node says where that listens.
+    /// Creates the links from the shard described by `this` to the shards of `peers`. An entry for its own node gives that node's listen
+    /// address.
     pub fn new(this: Introduction, peers: Vec<PeerAddress>) -> Self {
         let mut links = Self {
             this,
@@ -191,51 +191,51 @@ impl Links {
         links
     }
 
-    /// What this shard says of itself.
+    /// Returns this shard's introduction to its peers.
     pub fn introduction(&self) -> &Introduction {
         &self.this
     }
 
-    /// The shards of other nodes that can be sent to.
+    /// Returns the shards of other nodes whose links are up.
     pub fn connected(&self) -> Vec<Peer> {
         self.links.iter().filter(|(_, link)| link.is_up()).map(|(&peer, _)| peer).collect()
     }
 
-    /// The node belongs to this cluster from now on: nodes of others are no longer talked to.
+    /// Sets this node's cluster. Nodes of other clusters are rejected from now on.
     pub fn set_cluster(&mut self, cluster: [u8; 16]) {
         self.this.cluster = Some(cluster);
     }
 
-    /// Nodes that speak only older versions of the protocol are no longer talked to.
+    /// Raises the minimum protocol version. Nodes that only support older ones are rejected from now on.
     pub fn set_version_min(&mut self, version: u16) {
         self.version_min = self.version_min.max(version);
     }
 
-    /// The same, with nodes that encrypt alone, if so asked.
+    /// Sets whether peers must use TLS.
     #[must_use]
     pub fn with_tls_needed(self, needs_tls: bool) -> Self {
         Self { needs_tls, ..self }
     }
 
-    /// Whether a connection is one of these.
+    /// Whether a connection belongs to these links.
     pub fn has(&self, connection: ConnectionId) -> bool {
         self.outgoing.contains_key(&connection)
             || self.incoming.contains_key(&connection)
             || self.probes.has(connection)
     }
 
-    /// How many shards a node has, once it was heard.
+    /// Returns a node's number of shards, once it is known.
     pub fn shards(&self, node: NodeId) -> Option<u16> {
         let shards = self.nodes.get(&node)?.ports.len();
         u16::try_from(shards).ok().filter(|&shards| shards > 0)
     }
 
-    /// Whether another node did not speak this version of the protocol when it was heard last.
+    /// Whether another node did not support this protocol version at last contact.
     pub fn has_older_than(&self, version: u16) -> bool {
         self.nodes.values().any(|node| (1..version).contains(&node.version))
     }
 
-    /// The newest version of the protocol that a node spoke when it was heard last; 0 before that.
+    /// Returns the newest protocol version that a node supported at last contact; 0 before first contact.
     pub fn version(&self, node: NodeId) -> u16 {
         self.nodes.get(&node).map_or(0, |node| node.version)
     }
@@ -252,18 +252,18 @@ impl Links {
         self.links.range(first..=last).any(|(_, link)| link.is_up())
     }
 
-    /// Bytes of frames that a peer's connection takes now; 0 where there is none.
+    /// Returns the bytes of frames that a peer's link accepts now; 0 if there is no link.
     pub fn room(&self, to: Peer) -> usize {
         self.links.get(&to).map_or(0, Link::room)
     }
 
-    /// Bytes that wait to be sent, and of frames half received.
+    /// Returns the bytes of queued frames and of partially received ones.
     pub fn held_bytes(&self) -> usize {
         let incoming: usize = self.incoming.values().map(Incoming::held_bytes).sum();
         incoming + self.links.values().map(Link::held_bytes).sum::<usize>()
     }
 
-    /// How it stands with each of the other nodes.
+    /// Returns the status of each other node.
     pub fn status(&self) -> impl Iterator<Item = PeerStatus> {
         self.nodes.values().map(|PeerNode { addresses, ports, software, .. }| {
             let address = addresses.told();
@@ -283,13 +283,13 @@ impl Links {
         })
     }
 
-    /// What is wrong with a node that connects and is refused again and again. Clients at the wrong port are not meant.
+    /// Describes the problem with an unknown node that is repeatedly rejected. Clients on the wrong port do not count.
     pub fn stranger(&self, now: Mono) -> Option<String> {
         let words = self.problems.of_stranger(now)?;
         Some(format!("a connection to the port for other nodes {words}"))
     }
 
-    /// Another node has connected, or somebody who says so.
+    /// Handles an incoming connection from another node, not yet verified.
     pub fn handle_accepted<M>(
         &mut self,
         now: Mono,
@@ -307,7 +307,7 @@ impl Links {
         self.incoming.insert(connection, incoming);
     }
 
-    /// A connection that was asked for stands.
+    /// Handles a successful outgoing connection attempt.
     pub fn handle_connected<M>(
         &mut self,
         now: Mono,
@@ -342,7 +342,7 @@ impl Links {
         effects.push(Effect::Send { connection, segments });
     }
 
-    /// A connection that was asked for could not be made.
+    /// Handles a failed outgoing connection attempt.
     pub fn handle_connect_failed(&mut self, now: Mono, dial: DialToken, error: &DialError) {
         let Some(to) = self.dials.remove(&dial) else { return self.handle_probe_failed(now, dial) };
         let loss = if *error == DialError::Refused { Loss::Refused } else { Loss::Silent };
@@ -354,8 +354,8 @@ impl Links {
         self.lose(now, to, loss);
     }
 
-    /// Bytes have arrived on one of these connections. What other nodes say is in what is given back, for
-    /// [`give_back`](Self::give_back) in the end.
+    /// Handles bytes received on one of these connections. The result holds the peer's frames, and must be passed to
+    /// [`give_back`](Self::give_back) afterwards.
     pub fn handle_received<'a, M>(
         &mut self,
         now: Mono,
@@ -381,7 +381,7 @@ impl Links {
         Some(arrived)
     }
 
-    /// The frames of what has arrived are dealt with: more is received.
+    /// Continues receiving after the arrived frames have been handled.
     pub fn give_back<M>(&mut self, now: Mono, arrived: Arrived<'_>, effects: &mut Effects<M>) {
         let connection = arrived.connection;
         let Some(incoming) = self.incoming.get_mut(&connection) else { return };
@@ -404,7 +404,7 @@ impl Links {
         }
     }
 
-    /// A send is out.
+    /// Handles a completed send.
     pub fn handle_sent(&mut self, connection: ConnectionId) {
         if let Some(&to) = self.outgoing.get(&connection)
             && let Some(link) = self.links.get_mut(&to)
@@ -414,7 +414,7 @@ impl Links {
         }
     }
 
-    /// A connection is gone.
+    /// Handles a closed connection.
     pub fn handle_closed(&mut self, now: Mono, connection: ConnectionId) {
         self.end_incoming(connection);
         self.finish_probe(now, connection, Outcome::Vacant);
@@ -423,33 +423,33 @@ impl Links {
         }
     }
 
-    /// Takes a frame, as [`encode`] makes it, for a peer.
+    /// Queues a frame, as built by [`encode`], for a peer.
     ///
     /// # Errors
-    /// When there is no connection, or too much waits for it already; the frame is let go then.
+    /// Returns an error, and drops the frame, if there is no connection or its queue is full.
     pub fn send(&mut self, to: Peer, frame: Vec<Bytes>) -> Result<(), Unsent> {
         self.links.get_mut(&to).ok_or(Unsent::Down)?.send(frame)?;
         self.touched.push(to);
         Ok(())
     }
 
-    /// The next change of the way to a peer.
+    /// Returns the next change in the state of a link.
     pub fn poll_event(&mut self) -> Option<LinkEvent> {
         self.events.pop_front()
     }
 
-    /// The next peer whose connection to this shard has ended: it has given up what it had asked on that.
+    /// Returns the next peer whose connection to this shard has closed. It has abandoned the requests that it sent on it.
     pub fn poll_hung_up(&mut self) -> Option<Peer> {
         self.hung_up.pop()
     }
 
-    /// Starts what is due: connections, sends, and the end of connections whose other end is silent.
+    /// Starts the connects and sends that are due, and closes connections whose other end is silent.
     pub fn poll<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         if self.due.is_some_and(|due| due <= now) {
             self.handle_due(now, effects);
         }
         let mut touched = core::mem::take(&mut self.touched);
-        // Sends are carried out one after the other: an answer does not wait for old records to another node.
+        // Sends run sequentially. Start with the smallest, so that a response does not wait behind old records for another node.
         touched.sort_by_key(|to| self.links.get(to).map_or(0, Link::held_bytes));
         for to in touched.drain(..) {
             let Some(link) = self.links.get_mut(&to) else { continue };
@@ -459,16 +459,16 @@ impl Links {
                 effects.push(Effect::Send { connection, segments });
             }
         }
-        // Its memory serves the next turn.
+        // Reuse the allocation in the next iteration.
         self.touched = touched;
     }
 
-    /// When [`poll`](Self::poll) is wanted next if nothing happens before.
+    /// Returns when to call [`poll`](Self::poll) next if no event occurs earlier.
     pub fn deadline(&self) -> Option<Mono> {
         self.due
     }
 
-    /// Ends all connections for good.
+    /// Closes all connections permanently.
     pub fn close<M>(&mut self, effects: &mut Effects<M>) {
         self.is_closed = true;
         self.due = None;
@@ -540,7 +540,7 @@ impl Links {
         }
     }
 
-    /// Ends a connection from this side.
+    /// Closes a connection from this side.
     fn hang_up<M>(&mut self, connection: ConnectionId, effects: &mut Effects<M>) {
         self.outgoing.remove(&connection);
         self.end_incoming(connection);
@@ -552,13 +552,13 @@ impl Links {
         self.hung_up.extend(from.map(|sender| sender.peer));
     }
 
-    /// Something is wrong on the way to a peer.
+    /// Records a problem with the link to a peer.
     fn note(&mut self, now: Mono, to: Peer, words: &str, report_when: ReportWhen) {
         let first = Peer { shard: ShardId(0), ..to };
         if to == first {
             self.tell(now, Party::Node(to.node), words, report_when);
         } else if self.links.get(&first).is_some_and(Link::is_up) {
-            // Otherwise it is the node's problem, which is reported already.
+            // If the first shard's link is down too, the problem is the node's and has already been reported.
             let words = format!("(shard {}) {words}", to.shard);
             self.tell(now, Party::Node(to.node), &words, ReportWhen::IfItLasts);
         }
@@ -575,7 +575,7 @@ impl Links {
         }
     }
 
-    /// All shards meet the same problems; one of them reports them.
+    /// Whether this shard logs problems. All shards see the same ones, so only the first does.
     fn speaks(&self) -> bool {
         self.this.shard == ShardId(0)
     }

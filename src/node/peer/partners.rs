@@ -1,7 +1,8 @@
-//! Which shards of two nodes are connected: not each with each, or sockets and heartbeats would grow with the square of the cores.
+//! Decides which shards of two nodes are connected. A full mesh would make sockets and heartbeats grow with the square of the core count.
 //!
-//! Partitions go round the shards of every node, so two shards have some in common only if their numbers are equal modulo the greatest
-//! common divisor of the nodes' shard counts. The first shard of a node has the metadata and speaks for the node: it is connected with all.
+//! Each node assigns partitions to its shards round-robin, so two shards have partitions in common only if their numbers are equal modulo
+//! the greatest common divisor of the nodes' shard counts. A node's first shard has the metadata and represents the node, so it is
+//! connected to all.
 
 use ringmain_wire::ids::ShardId;
 use ringmain_wire::peer::{FEW_LINKS_VERSION, Peer};
@@ -9,17 +10,17 @@ use ringmain_wire::peer::{FEW_LINKS_VERSION, Peer};
 use super::Links;
 
 impl Links {
-    /// The shard of this node that sends to `peer` for this one: itself where they are connected.
+    /// Returns the local shard that sends to `peer` on this one's behalf: this shard itself if they are connected.
     pub fn carrier_to(&self, peer: Peer) -> ShardId {
         if self.is_partner(peer) { self.this.shard } else { ShardId(peer.shard.get() % self.shards_here()) }
     }
 
-    /// The shard of the peer's node by whose connection this shard knows whether that node is there.
+    /// Returns the shard of the peer's node whose connection shows this shard whether that node is up.
     pub fn nearest_to(&self, peer: Peer) -> Peer {
         if self.is_partner(peer) { peer } else { Peer { shard: ShardId(0), ..peer } }
     }
 
-    /// Whether this shard keeps a connection to `peer`, as far as its node is known.
+    /// Whether this shard keeps a connection to `peer`, based on what is known about its node.
     pub(super) fn is_partner(&self, peer: Peer) -> bool {
         let Some(shards) = self.shards(peer.node).filter(|_| self.version(peer.node) >= FEW_LINKS_VERSION)
         else {
@@ -33,7 +34,7 @@ impl Links {
     }
 }
 
-/// Of two shards, each with the number of shards of its node.
+/// Whether two shards are connected. Each is given with the shard count of its node.
 fn are_partners((one, mut a): (u16, u16), (other, mut b): (u16, u16)) -> bool {
     while b > 0 {
         (a, b) = (b, a % b);

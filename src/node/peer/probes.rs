@@ -1,4 +1,4 @@
-//! Probes: short connections that ask who listens at an address. They leave the connections between two nodes untouched.
+//! Probes: short-lived connections that identify the process at an address. They do not affect the links between two nodes.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use super::{DIALLED_WITHIN, Links, Proof, host_of};
 
 /// How long the response may take once the connection is established.
 const RESPONSE_WITHIN: Duration = Duration::from_secs(2);
-/// Largest response: the addresses of all members fit.
+/// Maximum response size, enough for the addresses of all members.
 const RESPONSE_BYTES_MAX: u32 = 128 << 10;
 
 /// Why an address is probed.
@@ -28,7 +28,7 @@ pub(super) enum Purpose {
     Seed { host: String, port: u16 },
     /// To test that a node can be reached by its name.
     TestName { node: NodeId, name: String },
-    /// To report to the node that it can.
+    /// To notify the node that its name works.
     ConfirmName(String),
 }
 
@@ -39,7 +39,7 @@ pub(super) enum Outcome {
     Identified(Identity),
     /// A process has accepted the connection and does not respond.
     Unresponsive,
-    /// Nothing listens there, or nothing that knows the request.
+    /// Nothing listens there, or nothing that understands the request.
     Vacant,
 }
 
@@ -193,7 +193,7 @@ impl Links {
         let is_proven = proof != Proof::Plain || !self.roster.needs_certificate;
         if is_proven && request.cluster.is_some() && request.cluster == self.this.cluster {
             self.confirm_name(&request.confirmed_name);
-            // The local address, not the dialled name: that may stand for several nodes.
+            // Use the local address, not the dialled name, which may resolve to several nodes.
             let own = ends.zip(self.this.ports.first());
             addresses.extend(own.map(|(ends, &port)| (self.this.node, host_of(ends.local.ip()), port)));
             let reached = self.nodes.iter().filter(|(node, _)| self.reaches(**node));

@@ -1,4 +1,4 @@
-//! What keeps nodes apart, for the log: a line when it begins to matter, and then as seldom as it can be read.
+//! Tracks connection problems between nodes for logging: one line when a problem begins to matter, then repeats at a limited rate.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -6,30 +6,30 @@ use std::collections::BTreeMap;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::NodeId;
 
-/// Between two lines about one node that say the same.
+/// Minimum interval between two identical lines about one node.
 const REPEAT_EVERY: Duration = Duration::from_secs(60);
-/// Between two lines about one node that say something else.
+/// Minimum interval between two different lines about one node.
 const CHANGE_EVERY: Duration = Duration::from_secs(5);
-/// Nodes that are started together find each other within this time: nothing is reported before.
+/// Nodes that are started together find each other within this time, so transient problems are not reported earlier.
 const START_TAKES: Duration = Duration::from_secs(3);
 
-/// A node that is refused tries again at least that often.
+/// A node that is refused retries at least this often.
 const STRANGER_COMES_WITHIN: Duration = Duration::from_secs(5);
 
-/// What is wrong with whom.
+/// The current problem of each party.
 #[derive(Debug, Default)]
 pub(super) struct Problems {
     standing: BTreeMap<Party, Problem>,
 }
 
-/// Who has a problem.
+/// The other end of a connection with a problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Party {
     /// A peer.
     Node(NodeId),
     /// A node that connects and is refused.
     Stranger,
-    /// Whoever connects and speaks another protocol, as clients do at the wrong port. Nothing is wrong with the cluster then.
+    /// A connection that uses another protocol, such as a client on the wrong port. Not a problem of the cluster.
     Client,
     /// A second instance of a running peer. It is kept out, so nothing is wrong with the cluster.
     Duplicate,
@@ -39,22 +39,22 @@ pub(super) enum Party {
 struct Problem {
     words: String,
     since: Mono,
-    /// When it was last met.
+    /// When it last occurred.
     met: Mono,
     reported: Option<(Mono, String)>,
 }
 
-/// Whether something may pass by itself.
+/// When to report a problem, depending on whether it can resolve itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReportWhen {
-    /// It does while nodes start.
+    /// Only if it persists: it is normal while nodes start.
     IfItLasts,
-    /// Only people put it right.
+    /// Immediately: only an operator can fix it.
     AtOnce,
 }
 
 impl Problems {
-    /// Something is wrong with somebody, or still is. Whether that is to be reported now.
+    /// Records a new or continuing problem. Returns whether to report it now.
     pub(super) fn handle(&mut self, now: Mono, party: Party, words: &str, report_when: ReportWhen) -> bool {
         let problem = self.standing.entry(party).or_insert_with(|| Problem {
             words: String::new(),
@@ -78,12 +78,12 @@ impl Problems {
         is_due
     }
 
-    /// Nothing is wrong with a node any more. Whether something was reported of it.
+    /// Clears a node's problem. Returns whether it had been reported.
     pub(super) fn handle_over(&mut self, node: NodeId) -> bool {
         self.standing.remove(&Party::Node(node)).is_some_and(|problem| problem.reported.is_some())
     }
 
-    /// What is wrong with a node that connects and is refused: nobody says when that is over, but it comes again soon.
+    /// Returns the problem of an unknown node that was refused recently. Nothing signals its end, but the node retries soon while it lasts.
     pub(super) fn of_stranger(&self, now: Mono) -> Option<&str> {
         let problem = self
             .standing
@@ -92,7 +92,7 @@ impl Problems {
         problem.map(|problem| problem.words.as_str())
     }
 
-    /// What is wrong with a node.
+    /// Returns a node's current problem.
     pub(super) fn of(&self, node: NodeId) -> Option<&str> {
         self.standing.get(&Party::Node(node)).map(|problem| problem.words.as_str())
     }

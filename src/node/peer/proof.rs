@@ -1,4 +1,4 @@
-//! What a connection proves of who is at its other end: names of hosts prove nothing, since nodes join, move and share them.
+//! Authenticates the other end of a peer connection. Host names prove nothing, since nodes join, move and share them.
 
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::{ConnectionId, Encryption};
@@ -8,24 +8,24 @@ use ringmain_wire::peer::{Reason, Refusal};
 
 use super::Links;
 
-/// By what the other end has shown.
+/// The identity that the other end has proved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Proof {
-    /// Nothing: the connection is plain.
+    /// None: the connection is plaintext.
     Plain,
-    /// That it is this node, or none.
+    /// A certificate for this node, or for no node.
     Certificate(Option<NodeId>),
 }
 
 impl Proof {
-    /// That of a connection that is encrypted so.
+    /// Returns the proof of a connection with this encryption.
     pub fn of(encryption: Option<&Encryption>) -> Self {
         encryption.map_or(Self::Plain, |encryption| {
             Self::Certificate(encryption.certificates.first().and_then(|certificate| node_of(certificate)))
         })
     }
 
-    /// Whether it may be `node`. Only where nodes may do without TLS, anybody may be who speaks plainly.
+    /// Checks that the other end may be `node`. A plaintext connection may be any node, but only if TLS is not required.
     pub(super) fn check(self, node: NodeId, needs_tls: bool) -> Result<(), Refusal> {
         let message = match self {
             Self::Plain if needs_tls => {
@@ -34,10 +34,12 @@ impl Proof {
                 )
             }
             Self::Certificate(Some(other)) if other != node => {
-                format!("who says to be node {node} has the certificate of node {other}")
+                format!("the peer that claims to be node {node} has the certificate of node {other}")
             }
             Self::Certificate(None) => {
-                format!("who says to be node {node} has a certificate that is no node's")
+                format!(
+                    "the peer that claims to be node {node} has a certificate that is not a node certificate"
+                )
             }
             Self::Plain | Self::Certificate(_) => return Ok(()),
         };
@@ -46,8 +48,8 @@ impl Proof {
 }
 
 impl Links {
-    /// Checks that a connection may belong to `node`. While a cluster migrates to TLS, plain connections are accepted only for nodes that
-    /// have not shown a certificate yet.
+    /// Checks that a connection may belong to `node`. While a cluster migrates to TLS, plaintext connections are accepted only for nodes
+    /// that have not presented a certificate yet.
     pub(super) fn check_proof(&self, node: NodeId, proof: Proof) -> Result<(), Refusal> {
         proof.check(node, self.needs_tls)?;
         if proof == Proof::Plain && self.certified.contains(&node) {
@@ -60,7 +62,7 @@ impl Links {
         Ok(())
     }
 
-    /// From now on, a node that has an authority for other nodes accepts no plain connections of peers, and it closes those that it has.
+    /// If this node has a CA for other nodes, rejects plaintext peer connections from now on and closes the existing ones.
     pub(crate) fn refuse_plain_peers<M>(&mut self, effects: &mut Effects<M>) {
         if !self.roster.needs_certificate || core::mem::replace(&mut self.needs_tls, true) {
             return;
@@ -70,7 +72,7 @@ impl Links {
         plain.into_iter().for_each(|connection| self.hang_up(connection, effects));
     }
 
-    /// Remembers that `node` has shown its certificate, and closes the plain connections that were accepted in its name.
+    /// Remembers that `node` has presented its certificate, and closes the plaintext connections that were accepted in its name.
     pub(super) fn note_proof<M>(&mut self, node: NodeId, proof: Proof, effects: &mut Effects<M>) {
         if proof == Proof::Plain || !self.certified.insert(node) {
             return;
@@ -156,8 +158,14 @@ mod tests {
         assert_eq!(judge(Proof::Plain, false), Ok(()));
         for (proof, words) in [
             (Proof::Plain, "node 2 speaks without TLS"),
-            (Proof::Certificate(Some(NodeId(3))), "who says to be node 2 has the certificate of node 3"),
-            (Proof::Certificate(None), "who says to be node 2 has a certificate that is no node's"),
+            (
+                Proof::Certificate(Some(NodeId(3))),
+                "the peer that claims to be node 2 has the certificate of node 3",
+            ),
+            (
+                Proof::Certificate(None),
+                "the peer that claims to be node 2 has a certificate that is not a node certificate",
+            ),
         ] {
             let refused = judge(proof, true).unwrap_err();
             assert!(refused.starts_with(words), "{refused}");

@@ -1,10 +1,10 @@
-//! How many spans a shard may make: so many a second, and those of one second at once.
+//! Rate-limits a shard's spans, with bursts of up to one second's worth.
 
 use ringmain_shard::time::Mono;
 
 const SECOND_NANOS: u64 = 1_000_000_000;
 
-/// Time that has passed and is not spent on spans yet.
+/// A token bucket that holds elapsed time not yet spent on spans.
 #[derive(Debug)]
 pub(super) struct Allowance {
     span_nanos: u64,
@@ -18,7 +18,7 @@ impl Allowance {
         Self { span_nanos, saved_nanos: SECOND_NANOS, counted: None }
     }
 
-    /// How many may be made now.
+    /// Returns how many spans may be created now.
     pub(super) fn left(&mut self, now: Mono) -> usize {
         let before = self.counted.unwrap_or(now);
         self.counted = Some(now.max(before));

@@ -1,4 +1,4 @@
-//! Follows sampled records on the shard that owns their partition: until their batch is settled, and then for fetches.
+//! Follows sampled records on the shard that owns their partition: until their batch completes, and afterwards for fetches.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -18,78 +18,79 @@ use super::sieve::Sampled;
 use super::span::{Production, Work};
 use super::{Outlet, Sieve, Span};
 
-/// Batches that are followed at a time. While there are so many, others are not searched.
+/// Maximum number of batches followed at a time. At the limit, further batches are not searched for sampled records.
 pub(super) const BATCHES_MAX: usize = 256;
-/// Records of one batch that get a span.
+/// Maximum number of records per batch that get a span.
 pub(super) const SAMPLED_MAX: usize = 1024;
-/// Records that are remembered for fetches; the oldest make room.
+/// Maximum number of records remembered for fetches; the oldest are evicted.
 pub(super) const REMEMBERED_MAX: usize = 16_384;
-/// Whoever reads a record later reads history, and its trace is over.
+/// A fetch after this time is a historical read and is not added to the record's trace.
 pub(super) const REMEMBERED_FOR: Duration = Duration::from_secs(600);
-/// Spans of fetches for one record: a reader that goes round in circles adds no more to a trace.
+/// Maximum number of fetch spans per record, so that a reader in a loop does not grow a trace forever.
 pub(super) const FETCHES_MAX: u8 = 16;
-/// The span of a record's first fetch is set aside with that of its batch: at the limit there are fewer traces, but whole ones.
+/// The span of a record's first fetch is reserved with that of its batch, so that at the rate limit there are fewer traces, but complete
+/// ones.
 const SPANS_OF_RECORD: usize = 2;
 
-/// Sampled records of one shard. Owned by it; view: core.
+/// The sampled records of one shard. Owned by the shard and local to its core.
 #[derive(Debug)]
 pub(crate) struct Traces {
-    /// Since when the batches that are dealt with now have been on this node.
+    /// When the batches being processed arrived on this node.
     pub(crate) received: Mono,
     allowance: Allowance,
     waiting: BTreeMap<Ticket, Followed>,
     remembered: Recent<Remembered>,
     out: Out,
-    /// Batches that were not searched.
+    /// The number of batches that were not searched for sampled records.
     skipped: u64,
 }
 
-/// What is known of a batch when the store has been offered it.
+/// The state of a batch just after it was offered to the store.
 #[derive(Debug)]
 pub(crate) struct Begun<'a> {
     pub(crate) ticket: Ticket,
     pub(crate) topic: &'a str,
     pub(crate) partition: PartitionId,
     pub(crate) header: BatchHeader,
-    /// Where it was appended, and in which epoch, if it was.
+    /// The batch's base offset and leader epoch, if it was appended.
     pub(crate) appended: Option<(Offset, LeaderEpoch)>,
     pub(crate) is_forwarded: bool,
 }
 
-/// How far the records of a partition have come.
+/// The write progress of a partition.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Progress {
-    /// Those below are on this node's disk.
+    /// Records below this offset are on this node's disk.
     pub(crate) written: Offset,
-    /// Those below are on a majority of the copies; none where there is only one.
+    /// Records below this offset are on a majority of the replicas; `None` if there is only one replica.
     pub(crate) replicated: Option<Offset>,
 }
 
-/// A batch that is not settled.
+/// A traced batch that has not completed.
 #[derive(Debug)]
 struct Followed {
     topic: Arc<str>,
     partition: PartitionId,
-    /// Where it was appended.
+    /// The base offset, if the batch was appended.
     base_offset: Option<Offset>,
     received: Mono,
     production: Production,
     records: Vec<Sampled>,
 }
 
-/// A record that may be fetched.
+/// A traced record that may still be fetched.
 #[derive(Debug)]
 struct Remembered {
     parent: TraceParent,
     topic: Arc<str>,
-    /// Under a later leader another record may have its offset.
+    /// Under a later leader, another record may have the same offset.
     epoch: LeaderEpoch,
-    /// When it was acknowledged; until then, when it was appended.
+    /// When the record was acknowledged; until then, when it was appended.
     since: Mono,
     fetches: u8,
 }
 
-/// The way out of the shard.
+/// The shard's end of the span queue.
 #[derive(Debug)]
 struct Out {
     shard: ShardId,
@@ -115,27 +116,27 @@ impl Traces {
         }
     }
 
-    /// Lets `sieve` keep as many records of the next batch as there may be spans. Above the limit no header is looked at.
+    /// Lets `sieve` keep as many records of the next batch as the span limit allows. At the limit, no header is inspected.
     pub(crate) fn open(&mut self, now: Mono, sieve: &mut Sieve) {
         let has_room = self.waiting.len() < BATCHES_MAX;
         sieve.room = if has_room { (self.allowance.left(now) / SPANS_OF_RECORD).min(SAMPLED_MAX) } else { 0 };
         self.skipped += u64::from(sieve.room == 0);
     }
 
-    /// Closes it. Whether it has kept a record: then [`handle_begun`](Self::handle_begun) is to follow.
+    /// Closes `sieve`. Returns whether it kept a record, in which case [`handle_begun`](Self::handle_begun) must be called next.
     pub(crate) fn close(&mut self, sieve: &mut Sieve) -> bool {
         sieve.room = 0;
         self.out.dropped += core::mem::take(&mut sieve.missed);
         !sieve.kept.is_empty()
     }
 
-    /// Follows the records that `sieve` has kept, until their batch [is settled](Self::handle_settled).
+    /// Follows the records that `sieve` has kept, until their batch [completes](Self::handle_settled).
     pub(crate) fn handle_begun(&mut self, now: Mono, sieve: &mut Sieve, begun: &Begun<'_>) {
         let &Begun { ticket, partition, header, appended, is_forwarded, .. } = begun;
         let (topic, records) = (Arc::<str>::from(begun.topic), core::mem::take(&mut sieve.kept));
         self.allowance.spend(records.len() * SPANS_OF_RECORD);
         if let Some((base_offset, epoch)) = appended {
-            // Not only when it is settled: a fetch in the same turn may come first.
+            // Remember the records now rather than on completion: a fetch in the same iteration may come first.
             for &Sampled { place, parent } in &records {
                 let record = Remembered { parent, topic: Arc::clone(&topic), epoch, since: now, fetches: 0 };
                 self.remembered.insert(partition, base_offset.plus(place), record);
@@ -170,13 +171,13 @@ impl Traces {
         }
     }
 
-    /// It is known what became of a batch: the spans of its records end.
+    /// Ends the produce spans of a batch whose result is known.
     pub(crate) fn handle_settled(&mut self, now: Mono, ticket: Ticket, result: Result<Appended, Reason>) {
         let Some(followed) = self.waiting.remove(&ticket) else { return };
         let Followed { topic, partition, base_offset, received, production, records } = followed;
         let is_duplicate = result.is_ok_and(|appended| appended.duplicate);
         let work = Work::Produce(Production { is_duplicate, failure: result.err(), ..production });
-        // Of an old duplicate nobody knows where it is.
+        // The offset of an old duplicate is unknown.
         let stored_at = result.ok().map(|appended| appended.base_offset).filter(|&base| base >= Offset::ZERO);
         for Sampled { place, parent } in records {
             if let Some(offset) = base_offset.map(|base| base.plus(place))
@@ -198,7 +199,7 @@ impl Traces {
         }
     }
 
-    /// A fetch from offset `from` on is given these batches.
+    /// Emits fetch spans for the batches returned to a fetch from offset `from`.
     pub(crate) fn handle_fetched(
         &mut self,
         now: Mono,
@@ -209,7 +210,7 @@ impl Traces {
         let mut known = self.remembered.since(partition, from).peekable();
         for (header, _) in given.iter().flat_map(|bytes| Batches::new(bytes).flatten()) {
             while let Some((offset, record)) = known.next_if(|(offset, _)| *offset < header.next_offset()) {
-                // Native readers of committed records get a batch without any in the place of one that was aborted.
+                // Native readers of committed records get an empty batch in place of an aborted one.
                 let is_given =
                     header.records > 0 && offset >= header.base_offset && record.epoch == header.leader_epoch;
                 if !is_given || record.fetches == FETCHES_MAX || now.since(record.since) > REMEMBERED_FOR {
@@ -240,7 +241,7 @@ impl Traces {
         }
     }
 
-    /// Its numbers by name. The first shard adds those of the thread that exports.
+    /// Returns the counters by name. The first shard adds those of the exporter thread.
     pub(crate) fn counters(&self) -> [(&'static str, u64); 3] {
         let (exported, failed) =
             if self.out.shard == ShardId(0) { self.out.outlet.counts.get() } else { (0, 0) };

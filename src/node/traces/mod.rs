@@ -1,8 +1,7 @@
-//! Spans for records whose producers record a trace: where their time went in the broker. Logic without IO.
+//! Creates spans for records that carry a sampled trace, showing where their time went in the broker. Logic without IO.
 //!
-//! [`Sieve`] finds such records while a batch is checked, [`Traces`] follows them until they are acknowledged and fetched, and puts
-//! their spans into a bounded queue. A thread beside the shards (`src/serve/traces/`) takes them out, and sends what [`otlp`] makes of
-//! them.
+//! [`Sieve`] finds such records while a batch is validated. [`Traces`] follows them until they are acknowledged and fetched, and puts their
+//! spans into a bounded queue. A separate thread (`src/serve/traces/`) drains the queue and sends the spans as encoded by [`otlp`].
 
 mod allowance;
 mod following;
@@ -21,18 +20,18 @@ pub(crate) use following::{Begun, Progress, Traces};
 pub(crate) use sieve::Sieve;
 pub use span::Span;
 
-/// Where the spans of a node's shards go.
+/// The destination for the spans of a node's shards.
 #[derive(Clone, Debug)]
 pub struct Outlet {
-    /// Nobody waits at its other end, so a span wakes no thread.
+    /// The receiver never blocks on this queue, so sending a span wakes no thread.
     pub queue: SyncSender<Span>,
-    /// What became of those that were taken out.
+    /// The export results of the dequeued spans.
     pub counts: Arc<ExportCounts>,
-    /// Spans that each shard may make in a second.
+    /// Maximum number of spans per second and shard.
     pub spans_per_second: u32,
 }
 
-/// Counted by the thread that exports. View: node.
+/// Node-wide counters, updated by the exporter thread.
 #[derive(Debug, Default)]
 pub struct ExportCounts {
     exported: AtomicU64,
@@ -40,7 +39,7 @@ pub struct ExportCounts {
 }
 
 impl ExportCounts {
-    /// So many more spans were taken by the collector, and so many were given up.
+    /// Adds the spans that the collector accepted, and those that were abandoned.
     pub fn add(&self, exported: u64, failed: u64) {
         self.exported.fetch_add(exported, Ordering::Relaxed);
         self.failed.fetch_add(failed, Ordering::Relaxed);

@@ -1,5 +1,5 @@
-//! Spans as a request of OTLP over HTTP, in its JSON encoding (<https://opentelemetry.io/docs/specs/otlp/#json-protobuf-encoding>), and
-//! what the answer says.
+//! Encodes spans as an OTLP/HTTP request in the JSON encoding (<https://opentelemetry.io/docs/specs/otlp/#json-protobuf-encoding>), and
+//! parses the response.
 
 use core::fmt::Display;
 
@@ -12,23 +12,23 @@ use serde_json::{Value, json};
 use super::Span;
 use super::span::Work;
 
-/// OTLP's `SPAN_KIND_INTERNAL`: the parent is a producer's span, and no client's that waits for a server.
+/// OTLP's `SPAN_KIND_INTERNAL`: the parent is a producer span, not a client span that waits for a server.
 const INTERNAL: u8 = 1;
-/// Its `STATUS_CODE_ERROR`.
+/// OTLP's `STATUS_CODE_ERROR`.
 const ERROR: u8 = 2;
-/// Beside those of W3C: it is known whether the parent is in another process, and it is.
+/// Span flags in addition to the W3C ones: it is known whether the parent is remote, and it is.
 const REMOTE_PARENT: u32 = 0x300;
 
-/// Writes the spans of one node.
+/// Encodes the spans of one node.
 #[derive(Debug)]
 pub struct Encoder {
     resource: Value,
-    /// State of SplitMix64, which draws the ids of spans.
+    /// The state of the SplitMix64 generator for span IDs.
     ids: u64,
 }
 
 impl Encoder {
-    /// `seed` has to differ from node to node and from start to start.
+    /// Creates an encoder. `seed` must differ between nodes and between runs.
     pub fn new(cluster: &str, node: NodeId, seed: u64) -> Self {
         let attributes = [
             text("service.name", "ringmain"),
@@ -39,7 +39,7 @@ impl Encoder {
         Self { resource: json!({ "attributes": attributes }), ids: seed }
     }
 
-    /// The body of a request. `zero_nanos` is the time since 1970 at which the clock of the spans stood at 0.
+    /// Returns the body of an export request. `zero_nanos` is the Unix time at which the spans' clock was 0.
     pub fn encode(&mut self, spans: &[Span], zero_nanos: u64) -> Vec<u8> {
         let mut body = Vec::with_capacity(spans.len() * 1024);
         let scope = json!({ "name": "ringmain", "version": env!("CARGO_PKG_VERSION") });
@@ -67,7 +67,7 @@ impl Encoder {
     }
 }
 
-/// How many spans a collector has rejected, by the body of an answer that says it took the request.
+/// Returns the number of spans that a collector rejected, from the body of a successful response.
 pub fn rejected(answer: &[u8]) -> u64 {
     let answer: Value = serde_json::from_slice(answer).unwrap_or_default();
     let rejected = &answer["partialSuccess"]["rejectedSpans"];
@@ -120,7 +120,7 @@ enum Any {
     Flag(bool),
 }
 
-/// Written as a string, as numbers of 64 bits have to be.
+/// A value serialized as a string, as OTLP requires for 64-bit numbers.
 struct Quoted<T>(T);
 
 impl<T: Display> Serialize for Quoted<T> {

@@ -1,18 +1,17 @@
-//! What is kept of the newest records of all partitions, by offset. Records are added and looked for near the end of their partition,
-//! so that is what is cheap.
+//! A bounded map of the newest records of all partitions, by offset. Optimized for inserts and lookups near the end of a partition.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use ringmain_wire::ids::{Offset, PartitionId};
 
-/// So many of a partition's newest are looked through before all of them are searched.
+/// This many of a partition's newest entries are scanned before falling back to a binary search.
 const NEAR_END: usize = 8;
 
 #[derive(Debug)]
 pub(super) struct Recent<T> {
-    /// None is empty.
+    /// No queue is empty.
     partitions: BTreeMap<PartitionId, VecDeque<(Offset, T)>>,
-    /// Whose each one is, the oldest first.
+    /// The partition of each entry, oldest first.
     order: VecDeque<PartitionId>,
     records_max: usize,
 }
@@ -22,7 +21,7 @@ impl<T> Recent<T> {
         Self { partitions: BTreeMap::new(), order: VecDeque::new(), records_max }
     }
 
-    /// Keeps it, in the place of what there was for that offset; the oldest goes if there are too many.
+    /// Inserts an entry, replacing any at that offset. Evicts the oldest entry if there are too many.
     pub(super) fn insert(&mut self, partition: PartitionId, offset: Offset, value: T) {
         let records = self.partitions.entry(partition).or_default();
         let place = first_from(records, offset);
@@ -46,7 +45,7 @@ impl<T> Recent<T> {
         }
     }
 
-    /// Those of a partition from `offset` on.
+    /// Returns a partition's entries from `offset` on.
     pub(super) fn since(
         &mut self,
         partition: PartitionId,

@@ -1,4 +1,4 @@
-//! Finds the sampled records of a batch in the one pass that checks them, so nothing is read or decompressed for it.
+//! Finds the sampled records of a batch during its validation pass, so that tracing needs no extra read or decompression.
 
 use ringmain_wire::batch::Headers;
 use ringmain_wire::trace_context::{TRACEPARENT, TraceParent};
@@ -6,23 +6,23 @@ use ringmain_wire::trace_context::{TRACEPARENT, TraceParent};
 /// A record whose trace is recorded.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sampled {
-    /// In its batch.
+    /// The record's index in its batch.
     pub(super) place: u32,
     pub(super) parent: TraceParent,
 }
 
-/// Closed, unless [`Traces`](super::Traces) has opened it for a batch.
+/// Collects sampled records. Inactive unless [`Traces`](super::Traces) has opened it for a batch.
 #[derive(Debug, Default)]
 pub(crate) struct Sieve {
-    /// How many it may keep.
+    /// Maximum number of records to keep.
     pub(super) room: usize,
     pub(super) kept: Vec<Sampled>,
-    /// Those for which there was no room.
+    /// The number of sampled records beyond that limit.
     pub(super) missed: u64,
 }
 
 impl Sieve {
-    /// Looks at the headers of a record. Of several with that name the last counts, as with Kafka's clients.
+    /// Inspects a record's headers for a trace context. If there are several, the last one counts, as in Kafka's clients.
     #[inline]
     pub(crate) fn look(&mut self, place: u32, headers: &Headers<'_>) {
         if self.room == 0 {

@@ -1,4 +1,4 @@
-//! What is told of a record. There is no place in it for a key, a value or a header.
+//! The span data exported for a record. It has no field for a key, a value or a header.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ pub struct Span {
     pub(super) parent: TraceParent,
     pub(super) topic: Arc<str>,
     pub(super) partition: PartitionIndex,
-    /// None for a record that is not known to be stored.
+    /// `None` for a record that is not known to be stored.
     pub(super) offset: Option<Offset>,
     pub(super) shard: ShardId,
     pub(super) start: Mono,
@@ -21,30 +21,30 @@ pub struct Span {
     pub(super) work: Work,
 }
 
-/// What was done meanwhile.
+/// The operation that a span covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Work {
-    /// From the arrival of its request until it is known what became of its batch.
+    /// From the arrival of the request until the batch's result is known.
     Produce(Production),
-    /// From then until a fetch is given the record.
+    /// From the end of the produce span until a fetch returns the record.
     Fetch,
 }
 
-/// What became of a batch, and when.
+/// The outcome and timestamps of a produced batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Production {
-    /// Another node leads the partition, and was sent the batch.
+    /// The batch was forwarded to another node, which leads the partition.
     pub(super) is_forwarded: bool,
-    /// It had been stored by an earlier attempt.
+    /// An earlier attempt had already stored the batch.
     pub(super) is_duplicate: bool,
     pub(super) is_transactional: bool,
     pub(super) records: u32,
     pub(super) bytes: u32,
-    /// It was taken into the log's next write.
+    /// When the batch was added to the log's next write.
     pub(super) appended: Option<Mono>,
-    /// That write is done.
+    /// When that write completed.
     pub(super) written: Option<Mono>,
-    /// A majority of the copies has it.
+    /// When a majority of the replicas had the batch.
     pub(super) replicated: Option<Mono>,
     pub(super) failure: Option<Reason>,
 }

@@ -1,4 +1,4 @@
-//! Which requests about transactions go into the audit log: those that can end the transaction of another producer.
+//! Determines which transaction requests go into the audit log: those that can end the transaction of another producer.
 
 use ringmain_access::audit::Description;
 use ringmain_metadata::catalog::Catalog;
@@ -10,7 +10,7 @@ use ringmain_wire::peer::{
 use super::Errand;
 use crate::host::audit::{Outcome, quoted};
 
-/// What a request to a coordinator or a partition leader changes, apart from a producer's own transactions.
+/// Describes what a request to a coordinator or a partition leader changes, apart from a producer's own transactions.
 pub(super) fn describe(catalog: &Catalog, errand: &Errand) -> Option<Description> {
     match &errand.question {
         Question::About(id, Wish::Abort | Wish::AbortOnly(_)) => {

@@ -1,4 +1,5 @@
-//! What clients of this shard ask about transactions: each question goes its own way, and one answer follows when all are back.
+//! Handles the transaction requests of this shard's clients. Each leader request is routed separately, and the client gets one response
+//! once all have completed.
 
 use bytes::Bytes;
 use ringmain_access::internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
@@ -30,40 +31,40 @@ use crate::host::reply::{Form, Reply};
 use crate::host::requester::Requester;
 use crate::host::requests::Waiting;
 
-/// A question with whom it is for; or the answer, where nobody has to be asked.
+/// A request with its destination, or the response if it need not be sent anywhere.
 pub(crate) type Addressed = Result<Errand, Answer>;
 
 /// A request of a client of this shard.
 #[derive(Debug)]
 pub(crate) struct Asking {
     reply: Reply,
-    /// In the order of the questions.
+    /// The responses, in the order of the leader requests.
     answers: Vec<Answer>,
-    /// The audit line of each question.
+    /// The audit line of each leader request.
     changes: Vec<PendingChange>,
     missing: usize,
-    /// What is done once the one question is answered with yes.
+    /// The offsets to commit if the single leader request succeeds.
     then: Option<Box<(OffsetsToCommit, PendingChange)>>,
 }
 
-/// Offsets that are to count if a transaction does.
+/// Offsets that take effect if a transaction commits.
 #[derive(Debug)]
 pub(crate) struct OffsetsToCommit {
     pub(crate) holder: Incarnation,
     pub(crate) commit: CommitOffsets,
-    /// As a native client has sent them, where another node may have to be asked.
+    /// The request as a native client sent it, in case it has to be forwarded to another node.
     pub(crate) original: Option<CommitOffsetsRequest>,
 }
 
 impl Errand {
-    /// An operator ends a transaction in a partition that is led on this node.
+    /// Creates an operator's request to end a transaction in a partition that this node leads.
     pub(crate) fn mark(partition: PartitionId, marker: Marker) -> Self {
         Self { partition, reach: Reach::Node, question: Question::Mark(marker), batch: Bytes::new() }
     }
 
-    /// A batch of the transaction of `id`, wherever its partition is led.
+    /// Creates a request to append a batch of the transaction of `id`, wherever its partition is led.
     pub(crate) fn append(partition: PartitionId, id: String, batch: &[u8]) -> Addressed {
-        // Neither may be more than other nodes take.
+        // Neither the id nor the batch may exceed what other nodes accept.
         check_id(&id)?;
         if is_too_large(batch) {
             return Err(Answer::Refused(Code::BatchRefused, Some(Reason::MessageTooLarge.to_string())));
@@ -78,13 +79,13 @@ impl Errand {
 }
 
 impl ShardHost {
-    /// A wish, for the coordinator of its id.
+    /// Addresses an action to the coordinator of the transactional id `id`.
     pub(crate) fn address(&mut self, reach: Reach, id: &str, wish: Wish) -> Addressed {
         check_id(id)?;
         let Some(partition) = self.state.coordinating(id) else {
             return Err(match wish {
                 Wish::Init { .. } => self.want_transactions_topic(),
-                // The topic may be so new that this node has not heard of it.
+                // The topic may be so new that this node does not know it yet.
                 Wish::Enrol { .. } | Wish::End { .. } if self.state.cluster.is_some() => {
                     Code::NotLeader.into()
                 }
@@ -98,7 +99,8 @@ impl ShardHost {
         Ok(Errand { partition, reach, question: Question::About(id.to_owned(), wish), batch: Bytes::new() })
     }
 
-    /// That the partition which keeps a group belongs to a transaction, for the coordinator of that.
+    /// Addresses a request to the transaction coordinator to add the partition that stores `group` to the transaction, or only to check
+    /// that it has been added.
     pub(crate) fn address_group(
         &mut self,
         reach: Reach,
@@ -115,8 +117,8 @@ impl ShardHost {
         self.address(reach, id, Wish::Enrol { holder, topics, only_checks })
     }
 
-    /// Asks for a client of this shard, which is answered when all are. With `then` there is one question, whether the group belongs to the
-    /// transaction; if so, it is the group's coordinator that answers.
+    /// Sends leader requests for a client of this shard, which gets its response once all have completed. With `then`, there is a single
+    /// request, which checks that the group belongs to the transaction; if it does, the group's coordinator responds.
     pub(crate) fn ask_transactions(
         &mut self,
         from: &Requester,
@@ -127,7 +129,7 @@ impl ShardHost {
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         let (reply, missing) = (Reply { key: connection.reserve_answer(), form }, questions.len());
         if questions.iter().flatten().any(|errand| matches!(errand.question, Question::List { .. })) {
-            // A list is held whole until it is answered: one for each connection.
+            // A listing is held in memory in full until it is sent, so allow only one per connection.
             connection.wait_for(reply.key);
         }
         if missing == 0 {
@@ -212,13 +214,13 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// The partition whose leader coordinates a transactional id, once there is one.
+    /// Returns the partition whose leader coordinates a transactional id, once the transactions topic exists.
     pub(crate) fn coordinating(&self, id: &str) -> Option<PartitionId> {
         let topic = self.catalog.by_name(TRANSACTIONS_TOPIC)?;
         Some(PartitionId::new(topic.id, PartitionIndex(partition_of(id, topic.partitions))))
     }
 
-    /// The question for its ids, for each coordinator.
+    /// Addresses a request to each coordinator to list its ids.
     pub(crate) fn address_all(&self, reach: Reach, only_open: bool) -> Vec<Addressed> {
         let Some(topic) = self.catalog.by_name(TRANSACTIONS_TOPIC) else {
             return self.may_lack_topics().then(|| Err(Code::Loading.into())).into_iter().collect();

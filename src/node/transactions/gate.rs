@@ -1,5 +1,5 @@
-//! The first batch of a transaction in a partition waits until its coordinator has said that the partition belongs to it (KIP-890). One
-//! that comes late would open a transaction that nobody ends. What its producer has sent behind it waits, too.
+//! Holds a transaction's first batch for a partition until the coordinator has confirmed that the partition belongs to the transaction
+//! (KIP-890). A late batch would otherwise open a transaction that is never ended. The producer's subsequent batches wait too.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,23 +23,23 @@ use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 
-/// Batches that wait in front of the partitions of one shard, in bytes. Beyond that their producers are told to send them again.
+/// The maximum size of the batches held on one shard, in bytes. Beyond it, producers are told to retry.
 const HELD_BYTES_MAX: usize = 64 << 20;
-/// What a question for a coordinator takes beside its transactional id.
+/// The memory cost of a request to a coordinator, excluding its transactional id.
 const QUESTION_BYTES: usize = 1024;
 
-/// The producer of transactional batches, as its request tells of it.
+/// The producer of transactional batches, as described by its request.
 #[derive(Clone, Debug)]
 pub struct Sender {
-    /// Its transactional id.
+    /// The transactional id.
     pub(crate) id: Arc<str>,
-    /// A batch makes its partition belong to the transaction; else the producer has to have done that.
+    /// A batch implicitly adds its partition to the transaction. Otherwise the producer must have added it explicitly.
     pub(crate) enrols: bool,
-    /// It understands that it is to abort, and can go on then.
+    /// The producer supports being told to abort its transaction and continue.
     pub(crate) can_abort: bool,
 }
 
-/// Who waits in front of which partition.
+/// The partition and the producer whose batches are held.
 pub(crate) type GateKey = (PartitionId, Incarnation);
 
 /// Batches that wait for coordinators.
@@ -54,10 +54,10 @@ struct Held {
     order: Order,
     can_abort: bool,
     batch: Bytes,
-    /// With the question that it has caused.
+    /// The accounted size, including the coordinator request that the batch has caused.
     bytes: usize,
     ticket: Ticket,
-    /// For its spans.
+    /// When the batch was received, for its tracing spans.
     received: Mono,
 }
 
@@ -68,7 +68,7 @@ impl Gates {
 }
 
 impl ShardHost {
-    /// Appends a batch to a partition of this shard: now, or when the coordinator of its transaction has answered.
+    /// Appends a batch to a partition of this shard: now, or once its transaction coordinator has responded.
     pub(crate) fn produce_for_sender(
         &mut self,
         now: Now,
@@ -119,8 +119,8 @@ impl ShardHost {
             };
             self.transactions.tasks.push_back(task);
         }
-        // In the newer protocol every transaction begins with sequence 0. A batch that has overtaken that one would have it refused, or
-        // taken for stored.
+        // In the newer protocol every transaction begins with sequence 0. If another batch overtook that one, it would be rejected or
+        // treated as a duplicate.
         let order = match order {
             Order::ByBroker { .. } if sender.enrols => Order::ByBroker { is_behind: true },
             order => order,
@@ -132,7 +132,7 @@ impl ShardHost {
         Begun { result: None, append_time: None, log_start }
     }
 
-    /// The coordinator has answered, or could not be asked.
+    /// Appends or rejects the held batches once the coordinator has responded or could not be reached.
     pub(super) fn open_gate(&mut self, now: Now, key: GateKey, answer: &Answer, effects: &mut Effects<Mail>) {
         let (partition, _) = key;
         for Held { order, can_abort, batch, bytes, ticket, received } in
@@ -155,7 +155,7 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// Whether a batch would be appended here, but for its coordinator's word.
+    /// Returns whether a batch could be appended here but still needs its coordinator's confirmation.
     fn needs_enrolment(&self, partition: PartitionId, header: &BatchHeader) -> bool {
         self.store.partition(partition).is_some_and(|log| {
             log.transactions().check(header, None) == Err(Reason::NotEnrolled)
@@ -164,7 +164,7 @@ impl ShardState {
     }
 }
 
-/// What a producer is told whose coordinator has not said yes.
+/// Returns the error for a producer whose coordinator has not confirmed the partition.
 fn refusal(answer: &Answer, can_abort: bool) -> PartError {
     let code = if let Answer::Refused(code, _) = answer { *code } else { Code::Unavailable };
     let reason = match code {

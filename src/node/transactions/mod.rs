@@ -1,10 +1,10 @@
-//! Transactions on a shard: its coordinators, what its partitions are asked, and what it has asked others.
+//! Transactions on a shard: its coordinators, the requests to its partitions, and its requests to other shards.
 //!
-//! All that happens is put into a queue first and dealt with when the turn ends, so no answer comes before its question is asked.
+//! All events are queued and handled at the end of the iteration, so a response never arrives before its request has been registered.
 //!
-//! Reading order: `routing` (how a question finds the leader of a partition, and the answer its way back), `clients` (what they ask),
-//! `seat` (a coordinator and its log), `topic` (that log comes into being), `partitions` (markers), `gate` (first batches),
-//! `refusals` (who may say no).
+//! Reading order: `routing` (how a request reaches a partition's leader and its response returns), `clients` (client requests), `seat` (a
+//! coordinator and its log), `topic` (creating that log), `partitions` (markers), `gate` (first batches), `refusals` (when a rejection may
+//! be sent).
 
 mod audit;
 mod clients;
@@ -43,76 +43,76 @@ use crate::host::mail::{Mail, RequestNumber};
 use crate::host::post::Post;
 use crate::peer::Peer;
 
-/// Who waits for an answer.
+/// The requester that waits for a response.
 #[derive(Debug)]
 pub(crate) enum Origin {
-    /// A client of this shard, for that place in its request.
+    /// A client of this shard, for the given position in its request.
     Client(RequestNumber, usize),
-    /// Batches that wait in front of a partition.
+    /// Batches that are held at a partition's gate.
     Gate(GateKey),
     /// A coordinator of this shard, for a marker.
     Coordinator(SeatId, Box<Delivery>),
-    /// Another shard of this node, under a number of its own.
+    /// Another shard of this node, with its own request number.
     Shard(ShardId, u64),
-    /// One of another node, under a number of its own.
+    /// A shard of another node, with its own request number.
     Peer(Peer, u64),
 }
 
-/// How far a question is sent.
+/// How far a request may be forwarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reach {
-    /// To any shard of this node: whoever asks goes to other nodes itself.
+    /// To any shard of this node. The client contacts other nodes itself.
     Node,
     /// To any node.
     Cluster,
 }
 
-/// A question for the leader of a partition.
+/// A request for the leader of a partition.
 #[derive(Debug)]
 pub struct Errand {
     partition: PartitionId,
     reach: Reach,
     question: Question,
-    /// What is to be appended, if anything.
+    /// The batch to append, if any.
     batch: Bytes,
 }
 
-/// What waits for the store.
+/// An operation that waits for the store.
 #[derive(Debug)]
 pub(crate) enum InStore {
-    /// A batch of a coordinator.
+    /// The append of a coordinator's batch.
     Append(SeatId, u64),
-    /// A segment of its partition.
+    /// The read of a segment of a coordinator's partition.
     Read(SeatId),
-    /// A marker.
+    /// The append of a marker.
     Marker(Origin, PartitionId, Marker),
-    /// A batch that came with a question.
+    /// The append of a batch that came with a request.
     Batch(Origin),
 }
 
-/// What has happened.
+/// A queued event.
 #[derive(Debug)]
 enum Task {
     Ask(Origin, Errand),
     Answer(Origin, Answer),
-    /// A marker is committed, of which the groups of its partition have to hear.
+    /// A marker is committed and has to be passed to the groups stored in its partition.
     TellGroups(Origin, PartitionIndex, Marker),
     Appended(SeatId, u64, Option<Offset>),
     Read(SeatId, Result<Found, Reason>),
 }
 
-/// The transactions' side of one shard.
+/// The transaction state of one shard.
 #[derive(Debug)]
 pub(crate) struct Transactions {
     tasks: VecDeque<Task>,
-    /// Who waits for a coordinator of this shard, of transactions or of groups, or for another shard.
+    /// The requesters that wait for a transaction or group coordinator of this shard, or for another shard.
     origins: BTreeMap<u64, Origin>,
     numbered: u64,
     post: Post<TransactionPost>,
     seats: BTreeMap<PartitionIndex, Seat>,
-    /// When one of them has something to do.
+    /// The earliest deadline of any coordinator.
     due: Option<Mono>,
-    /// Partitions may have come, or be led by others than before.
+    /// Partitions may have been created or may have changed leaders.
     has_moved: bool,
     gates: Gates,
     refusals: Uncertain<Refusal>,
@@ -140,7 +140,7 @@ impl Transactions {
         }
     }
 
-    /// When it has something to do by itself.
+    /// Returns when transactions next have work of their own to do.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         if self.has_moved || !self.tasks.is_empty() {
             Some(Mono(0))
@@ -149,28 +149,28 @@ impl Transactions {
         }
     }
 
-    /// Whether nobody waits for anything here.
+    /// Returns whether no request is outstanding.
     pub(crate) fn is_idle(&self) -> bool {
         self.tasks.is_empty() && self.origins.is_empty() && self.post.is_empty() && self.refusals.is_empty()
     }
 
-    /// What its coordinators and the batches take that wait for one.
+    /// Returns the memory used by the coordinators and by the batches that wait for one.
     pub(crate) fn memory(&self) -> MemoryOwner {
         let bytes = self.seats.values().map(Seat::bytes).sum::<usize>() + self.gates.bytes();
         MemoryOwner { name: "transactions", bytes, bytes_max: None }
     }
 
-    /// Partitions have come, or are led by others than before.
+    /// Records that partitions have been created or have changed leaders.
     pub(crate) fn note_moved(&mut self) {
         self.has_moved = true;
     }
 
-    /// That is the answer for whoever waits.
+    /// Queues a response for `origin`.
     pub(crate) fn answer(&mut self, origin: Origin, answer: impl Into<Answer>) {
         self.tasks.push_back(Task::Answer(origin, answer.into()));
     }
 
-    /// The same for who waits under a number.
+    /// Queues a response for the requester that waits under `number`.
     pub(crate) fn answer_number(&mut self, number: u64, answer: impl Into<Answer>) {
         let origin = self.origins.remove(&number).expect("each question is answered once");
         self.answer(origin, answer);
@@ -180,13 +180,13 @@ impl Transactions {
         self.tasks.push_back(Task::Ask(origin, Errand { partition, reach, question, batch: Bytes::new() }));
     }
 
-    /// A number that nothing else here has.
+    /// Returns a number that is unique on this shard.
     fn next_number(&mut self) -> u64 {
         self.numbered += 1;
         self.numbered
     }
 
-    /// Somebody waits under the number that this gives.
+    /// Registers a waiting requester and returns its number.
     fn wait(&mut self, origin: Origin) -> u64 {
         let number = self.next_number();
         self.origins.insert(number, origin);
@@ -195,7 +195,7 @@ impl Transactions {
 }
 
 impl ShardHost {
-    /// Deals with all that has happened to transactions. What is appended for them leaves with the log group of this turn.
+    /// Handles all queued transaction events. The resulting appends are written with this iteration's commit group.
     pub(crate) fn poll_transactions(&mut self, now: Now, effects: &mut Effects<Mail>) {
         if !self.life.is_serving() && !core::mem::replace(&mut self.transactions.is_closing, true) {
             self.transactions.has_moved = true;
@@ -206,7 +206,7 @@ impl ShardHost {
             self.take_transaction_seats();
             self.do_transaction_tasks(now, effects);
             self.poll_transaction_seats(now, effects);
-            // Answers and markers leave in this turn; what follows from them for coordinators, in the next.
+            // Responses and markers are sent in this iteration; coordinators handle the consequences in the next.
             self.do_transaction_tasks(now, effects);
             self.transactions.due = self.transactions.seats.values().filter_map(Seat::deadline).min();
         }

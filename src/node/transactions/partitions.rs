@@ -1,5 +1,5 @@
-//! What partitions are given for transactions: markers, and batches that come with a question. And what becomes of all that waits for the
-//! store.
+//! Appends to partitions on behalf of transactions: markers, and batches that come with a leader request. Also handles the results of all
+//! store operations for transactions.
 
 use core::time::Duration;
 
@@ -20,11 +20,12 @@ use crate::host::components::ShardState;
 use crate::host::mail::RequestNumber;
 use crate::host::requests::{Waiting, ticket};
 
-/// A node may hear of a topic later than of a transaction in it: one that it has not seen deleted, it takes for gone only after so long.
+/// A node may learn of a topic later than of a transaction in it. So an unknown topic that it has not seen deleted counts as deleted only
+/// after this time.
 const METADATA_COMES_WITHIN: Duration = Duration::from_secs(60);
 
 impl ShardHost {
-    /// Sends a coordinator's marker on its way, unless its partition is gone.
+    /// Sends a coordinator's marker, unless its partition has been deleted.
     pub(super) fn deliver_marker(&mut self, now: Mono, seat: SeatId, delivery: Delivery) {
         let Delivery { partition, marker, since, .. } = delivery;
         let origin = Origin::Coordinator(seat, Box::new(delivery));
@@ -37,21 +38,21 @@ impl ShardHost {
         self.transactions.answer(origin, if is_gone { Answer::Marked } else { Code::NotLeader.into() });
     }
 
-    /// Ends a transaction in a partition that is led here.
+    /// Ends a transaction in a partition that this shard leads.
     pub(super) fn write_marker(&mut self, now: Now, origin: Origin, partition: PartitionId, marker: Marker) {
         let number = self.requests.next_number();
         match self.state.store.mark(partition, &marker, now.wall, ticket(number, 0)) {
             Ok(Marked::Waiting) => drop(
                 self.requests.insert(Waiting::ForTransaction(InStore::Marker(origin, partition, marker))),
             ),
-            // Whoever sent it first may have given up before the groups heard of it.
+            // The first sender may have given up before the marker was passed to the groups.
             Ok(Marked::Before) => self.handle_marked(origin, partition, marker),
             Ok(Marked::Needless) => self.transactions.answer(origin, Answer::Marked),
             Err(reason) => self.transactions.answer(origin, refusal(reason.into())),
         }
     }
 
-    /// A marker is committed. It is confirmed only when offsets that it commits are given out.
+    /// Handles a committed marker. It is confirmed only once the offsets that it commits are visible.
     fn handle_marked(&mut self, origin: Origin, partition: PartitionId, marker: Marker) {
         if self.state.keeps_groups(partition) {
             self.transactions.tasks.push_back(Task::TellGroups(origin, partition.index, marker));
@@ -60,7 +61,7 @@ impl ShardHost {
         }
     }
 
-    /// Appends a batch of a native client's transaction to a partition that is led here.
+    /// Appends a batch of a native client's transaction to a partition that this shard leads.
     pub(super) fn append_for(
         &mut self,
         now: Now,
@@ -80,7 +81,7 @@ impl ShardHost {
         }
     }
 
-    /// Something that was appended is committed; or it was refused, or nobody knows.
+    /// Handles the result of an append: committed, rejected, or with an unknown outcome.
     pub(crate) fn handle_stored_for_transaction(
         &mut self,
         number: RequestNumber,
@@ -109,7 +110,7 @@ impl ShardHost {
         }
     }
 
-    /// A segment was read for a coordinator that is to begin.
+    /// Handles a completed segment read for a coordinator that is loading.
     pub(crate) fn handle_read_for_transaction(
         &mut self,
         number: RequestNumber,
@@ -127,7 +128,7 @@ impl ShardState {
     }
 }
 
-/// What is answered where a partition does not take something.
+/// Returns the response for an append that a partition has rejected.
 fn refusal(PartError { reason, message, .. }: PartError) -> Answer {
     let code = match reason {
         Reason::ProducerFenced => Code::Fenced,

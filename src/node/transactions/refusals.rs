@@ -1,5 +1,5 @@
-//! Refusals that end a transaction, or its producer, are told only by who is known to lead still. A leader that was replaced a moment ago
-//! lacks the producer's newest epoch, partitions and batches, and would refuse what is right.
+//! Holds back rejections that are fatal to a transaction or its producer until this node has confirmed that it is still the leader. A
+//! leader that has just been replaced lacks the producer's newest epoch, partitions and batches, and would reject valid requests.
 
 use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
@@ -15,17 +15,17 @@ use crate::data::{Acks, Order, PartError, Within};
 use crate::host::ShardHost;
 use crate::host::mail::Mail;
 
-/// One that waits.
+/// A rejection that is being held.
 #[derive(Debug)]
 pub(super) enum Refusal {
-    /// Of a coordinator, for who waits under that number.
+    /// A coordinator's rejection, for the requester that waits under this number.
     OfWish(u64, Answer),
-    /// Of a partition.
+    /// A partition's rejection of a batch.
     OfBatch(Ticket, Reason),
 }
 
 impl ShardHost {
-    /// The coordinator that keeps its ids in `log` has answered.
+    /// Handles a response of the coordinator whose ids are stored in `log`.
     pub(super) fn answer_for_coordinator(
         &mut self,
         now: Mono,
@@ -52,7 +52,7 @@ impl ShardHost {
         batch: &[u8],
         ticket: Ticket,
     ) -> Begun {
-        // Whatever its producer waits for, a transaction is committed only with records that are.
+        // Regardless of the producer's acks, a transaction may commit only records that are themselves committed.
         let begun = self.produce_in_order(now, partition, (Acks::All, order, within), batch, ticket);
         let Some(Err(PartError {
             reason: reason @ (Reason::OutOfOrderSequence | Reason::UnknownProducer),
@@ -71,7 +71,7 @@ impl ShardHost {
         self.transactions.refusals.hold(now, self.state.cluster.as_mut(), &self.state.store, id, refusal)
     }
 
-    /// Tells those that have waited enough.
+    /// Sends the held rejections whose wait is over.
     pub(super) fn poll_transaction_refusals(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         let is_closing = self.transactions.is_closing;
         for Released { answer, holds } in self.transactions.refusals.release(

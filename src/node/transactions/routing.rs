@@ -1,5 +1,5 @@
-//! How a question finds the leader of a partition: by a letter to the shard that owns it here, and from there in a frame to the node that
-//! leads it. The answer goes the same way back. Whoever asks, asks again if none comes.
+//! Routes a request to the leader of a partition: in a cross-shard message to the local shard that owns the partition, and from there in a
+//! frame to the node that leads it. The response returns the same way. The requester retries if none arrives.
 
 use core::time::Duration;
 
@@ -20,20 +20,20 @@ use crate::host::mail::Mail;
 use crate::host::post::Letter;
 use crate::peer::{Kind, Peer, PeerFrame, encode};
 
-/// How long another node may take to answer: longer than a coordinator lets anybody wait.
+/// How long another node may take to respond. This is longer than a coordinator keeps any request waiting.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
 
-/// One line of a letter between shards.
+/// One message in an envelope between shards.
 #[derive(Debug)]
 pub enum TransactionPost {
-    /// To the owner of a partition, under a number of the sender's.
+    /// A request to the owner of a partition, with the sender's request number.
     Ask(u64, Errand),
-    /// Back from there.
+    /// The owner's response.
     Answer(u64, Answer),
 }
 
 impl ShardHost {
-    /// Takes a question one step further.
+    /// Moves a request one hop towards its partition's leader.
     pub(super) fn route_errand(
         &mut self,
         now: Now,
@@ -95,7 +95,7 @@ impl ShardHost {
         }
     }
 
-    /// Takes an answer one step back.
+    /// Moves a response one hop back towards its requester.
     pub(super) fn route_answer(
         &mut self,
         now: Now,
@@ -119,21 +119,21 @@ impl ShardHost {
                 let frame =
                     |answer| encode(Kind::TransactionAnswered, &TransactionAnswered { request, answer }, []);
                 if links.send(peer, frame(answer)).is_err() {
-                    // Where the way back is lost, the other node has given the question up; where it is full, it asks again.
+                    // If the link is lost, the other node has abandoned the request. If it is full, the other node retries.
                     let _ = links.send(peer, frame(Code::Unavailable.into()));
                 }
             }
         }
     }
 
-    /// Sends what is to be said.
+    /// Sends the queued messages.
     pub(super) fn poll_transaction_post(&mut self, effects: &mut Effects<Mail>) {
         for (to, letter) in self.transactions.post.poll_letters() {
             effects.push(Effect::Mail { to, mail: Mail::Transactions { letter } });
         }
     }
 
-    /// A letter has come.
+    /// Handles an envelope from another shard.
     pub(crate) fn handle_transaction_post(&mut self, from: ShardId, letter: Letter<TransactionPost>) {
         for line in self.transactions.post.open(from, letter) {
             match line {
@@ -145,14 +145,14 @@ impl ShardHost {
         }
     }
 
-    /// Another node asks. It is not sent on again: who leads is known better there, or soon will be.
+    /// Handles a request from another node. It is not forwarded again, because that node knows the leader better, or soon will.
     pub(crate) fn handle_transaction_asked(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(AskTransaction { request, partition, question }) = frame::decode(frame.body) else { return };
         let errand = Errand { partition, reach: Reach::Node, question, batch: frame.keep(frame.payload) };
         self.transactions.tasks.push_back(Task::Ask(Origin::Peer(from, request), errand));
     }
 
-    /// Another node has answered.
+    /// Handles the response of another node.
     pub(crate) fn handle_transaction_answered(&mut self, frame: &PeerFrame<'_>) {
         let Ok(TransactionAnswered { request, answer }) = frame::decode(frame.body) else { return };
         let is_such = |request: &RemoteRequest| matches!(request, RemoteRequest::Transaction(_));

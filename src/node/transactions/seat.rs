@@ -1,4 +1,5 @@
-//! One partition of `__transaction_state` on the shard that leads it: read from its start, then served.
+//! The coordinator slot for one partition of `__transaction_state` on the shard that leads it: loads the partition from its start, then
+//! serves its ids.
 
 use core::time::Duration;
 
@@ -18,19 +19,19 @@ use crate::host::ShardHost;
 use crate::host::mail::Mail;
 use crate::host::requests::{Waiting, ticket};
 
-/// Read of all partitions in one turn: what else the shard does goes on in between.
+/// The number of bytes read per iteration, over all partitions. The shard's other work runs in between.
 const CHUNK_BYTES: usize = 128 * 1024;
-/// Before it is looked again whether more is committed, or can be read.
+/// The delay before checking again whether more is committed or can be read.
 const RETRY_AFTER: Duration = Duration::from_millis(5);
 
-/// Names a seat for as long as it is taken: what was begun for it means nothing to the next one.
+/// Identifies one tenure of a slot, so that operations started for it are ignored by the next one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SeatId {
     partition: PartitionId,
     number: u64,
 }
 
-/// A partition that is led here, and who answers for its transactional ids.
+/// A coordinator slot: a partition led by this shard, and the coordinator of its transactional ids.
 #[derive(Debug)]
 pub(super) struct Seat {
     id: SeatId,
@@ -44,9 +45,9 @@ enum Phase {
     Loading {
         /// The first record that has not been read.
         next: Offset,
-        /// Where the partition ended when it came to be led here. All before that counts once it is committed.
+        /// The partition's end when this shard became its leader. All records before it apply once they are committed.
         end: Offset,
-        /// When reading goes on; not by itself while a segment is being read.
+        /// When reading continues. `None` while a segment read is in flight.
         due: Option<Mono>,
     },
     Serving,
@@ -55,7 +56,7 @@ enum Phase {
 }
 
 impl Seat {
-    /// Who answers, once everything is read.
+    /// Returns the coordinator, once loading is complete.
     pub(super) fn coordinator(&mut self) -> Option<&mut Coordinator> {
         matches!(self.phase, Phase::Serving).then_some(&mut self.coordinator)
     }
@@ -72,7 +73,7 @@ impl Seat {
         }
     }
 
-    /// Some of its partition was read, or could not be.
+    /// Handles the result of reading part of the partition.
     pub(super) fn handle_read(&mut self, now: Now, found: Result<Found, Reason>) {
         let Phase::Loading { next, due, .. } = &mut self.phase else { return };
         *due = Some(now.mono);
@@ -85,7 +86,7 @@ impl Seat {
                     });
                     match taken {
                         Ok(true) => {}
-                        // It may be the outcome of a transaction: nothing can be decided without it.
+                        // The record may be the outcome of a transaction, so nothing can be decided without it.
                         Ok(false) => return self.fail(&"a record is not of this release"),
                         Err(error) => return self.fail(&error),
                     }
@@ -106,14 +107,14 @@ impl Seat {
 }
 
 impl Transactions {
-    /// The seat of that name, if it has not been given up since.
+    /// Returns the slot with this id, unless it has been closed since.
     pub(super) fn seat(&mut self, id: SeatId) -> Option<&mut Seat> {
         self.seats.get_mut(&id.partition.index).filter(|seat| seat.id == id)
     }
 }
 
 impl ShardHost {
-    /// Takes up the partitions that are led here now, and gives up those that are not any more.
+    /// Opens slots for the partitions that this shard now leads, and closes those it no longer leads.
     pub(super) fn take_transaction_seats(&mut self) {
         if !core::mem::take(&mut self.transactions.has_moved) {
             return;
@@ -149,7 +150,7 @@ impl ShardHost {
         }
     }
 
-    /// The coordinator of a partition that is led here; or why there is none.
+    /// Returns the coordinator of a partition that this shard leads, or the reason why there is none.
     pub(super) fn serving_seat(
         &mut self,
         now: Now,
@@ -160,13 +161,13 @@ impl ShardHost {
         let seat =
             self.transactions.seats.get(&partition.index).filter(|seat| seat.id.partition == partition);
         let id = seat.ok_or(Code::NotLeader)?.id;
-        // Another node may lead by now: a producer that is refused for good would give up.
+        // Another node may be the leader by now, and a producer that got a fatal error would give up.
         let reads_late =
             self.state.cluster.as_ref().is_some_and(|cluster| cluster.replicas.reads_late(now.mono));
         if reads_late || self.state.store.partition(partition).is_none_or(|log| !log.is_leading()) {
             return Err(Code::NotLeader);
         }
-        // An empty partition is read at once.
+        // An empty partition finishes loading immediately.
         self.load_transactions(now, id, false, effects);
         let seat = self.transactions.seat(id).ok_or(Code::NotLeader)?;
         match seat.phase {
@@ -193,7 +194,7 @@ impl ShardHost {
         }
     }
 
-    /// Lets coordinators go on, and those that are to be.
+    /// Drives the coordinators, including those that are still loading.
     pub(super) fn poll_transaction_seats(&mut self, now: Now, effects: &mut Effects<Mail>) {
         let due = self
             .transactions
@@ -204,7 +205,7 @@ impl ShardHost {
         let mut may_read = true;
         for id in due {
             may_read &= !self.load_transactions(now, id, may_read, effects);
-            // Taken out while the shard works for it.
+            // The slot is removed from the map while the shard works on it.
             let Some(mut seat) = self.transactions.seats.remove(&id.partition.index) else { continue };
             if let Some(coordinator) = seat.coordinator() {
                 self.run_coordinator(now, id, coordinator, effects);
@@ -239,7 +240,7 @@ impl ShardHost {
         }
     }
 
-    /// Lets a coordinator begin behind the last record of its partition, or reads on if it `may_read`. Whether it has.
+    /// Starts a coordinator if its partition is fully loaded, or else reads more if `may_read`. Returns whether it has read.
     fn load_transactions(
         &mut self,
         now: Now,
@@ -290,7 +291,7 @@ impl ShardHost {
     }
 }
 
-/// The response to a producer that asks for a timeout of zero, or above `timeout_max`.
+/// Returns the error for a producer that requests a timeout of zero or above `timeout_max`.
 fn refuse_timeout(wish: &Wish, timeout_max: Duration) -> Option<Answer> {
     let &Wish::Init { timeout_ms, .. } = wish else { return None };
     let ms_max = timeout_max.as_millis();

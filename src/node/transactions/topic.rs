@@ -1,4 +1,4 @@
-//! The topic that transactional ids are kept in: created when the first producer wants one. From then on all nodes have transactions.
+//! Creates the transactions topic when the first producer needs it. From then on, all nodes must support transactions.
 
 use core::time::Duration;
 
@@ -18,26 +18,26 @@ use crate::host::mail::Mail;
 use crate::host::peers::Asking;
 use crate::host::requests::Waiting;
 
-/// Its partitions, as many as Kafka's.
+/// The number of partitions, as in Kafka.
 const PARTITIONS: u32 = 50;
-/// What is written last is not compacted, and is read by every new coordinator.
+/// The segment size. The newest segment is not compacted, and every new coordinator reads it.
 const SEGMENT_BYTES: u64 = 16 << 20;
-/// Between two lines of the log that say why there is no such topic.
+/// The minimum interval between log lines that explain why the topic cannot be created.
 const TOLD_EVERY: Duration = Duration::from_secs(60);
 
-/// How far it is with the topic.
+/// The progress of creating the topic.
 #[derive(Debug, Default)]
 pub(super) struct TopicCreation {
     is_wanted: bool,
-    /// The controller has yet to answer.
+    /// The controller has not responded yet.
     is_asked: bool,
-    /// Why it was refused last, until the log says so; and when that may say it again.
+    /// The reason for the last rejection, until it is logged, and the earliest time to log another.
     untold: Option<String>,
     silent_until: Mono,
 }
 
 impl ShardHost {
-    /// A producer needs the topic, which is not there. Gives what it is told meanwhile.
+    /// Requests the creation of the missing topic for a producer. Returns the response that the producer gets meanwhile.
     pub(crate) fn want_transactions_topic(&mut self) -> Answer {
         if self.state.has_transactions() {
             self.transactions.topic.is_wanted = true;
@@ -48,7 +48,7 @@ impl ShardHost {
         Answer::Refused(Code::Unavailable, Some(problem))
     }
 
-    /// Asks for the topic if somebody needs it.
+    /// Requests the creation of the topic from the controller if it is needed.
     pub(super) fn poll_transactions_topic(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         let creation = &mut self.transactions.topic;
         if let Some(problem) = creation.untold.take().filter(|_| creation.silent_until <= now) {
@@ -57,7 +57,7 @@ impl ShardHost {
                 "transactions are unavailable, because {TRANSACTIONS_TOPIC} cannot be created: {problem}"
             );
         }
-        // Whoever is turned away here asks again.
+        // If the request is dropped here, the producer retries.
         if !core::mem::take(&mut creation.is_wanted) || creation.is_asked || self.transactions.is_closing {
             return;
         }
@@ -68,17 +68,17 @@ impl ShardHost {
         }
     }
 
-    /// The topic was created, or cannot be.
+    /// Handles the controller's decision on creating the topic.
     pub(crate) fn handle_transactions_topic(&mut self, decision: Decision) {
         self.transactions.topic.is_asked = false;
-        // Another shard or node may have asked for it at the same time.
+        // Another shard or node may have created the topic concurrently.
         let is_missing = self.state.catalog.by_name(TRANSACTIONS_TOPIC).is_none();
         self.transactions.topic.untold = decision.err().filter(|_| is_missing).map(|refusal| refusal.message);
     }
 }
 
 impl ShardState {
-    /// Whether all nodes have transactions.
+    /// Returns whether all nodes support transactions.
     pub(crate) fn has_transactions(&self) -> bool {
         self.metadata_level() >= Level::TRANSACTIONS
     }
@@ -89,7 +89,7 @@ fn transactions_topic() -> CreateTopic {
     CreateTopic {
         name: TRANSACTIONS_TOPIC.to_owned(),
         partitions: PARTITIONS,
-        // As many as there are nodes, up to the default.
+        // The number of nodes, up to the default.
         replication_factor: 0,
         configs: vec![
             config("cleanup.policy", "compact".to_owned()),

@@ -1,4 +1,4 @@
-//! What a start says of damage: by the names of topics, which nobody knows while logs are replayed.
+//! Describes the damage found during boot with topic names, which are not known while logs are replayed.
 
 use ringmain_metadata::catalog::Catalog;
 use ringmain_wal::group::{EntryHead, EntryKind};
@@ -8,11 +8,11 @@ use ringmain_wire::ids::PartitionId;
 
 use super::BootReport;
 
-/// Entries that are named one by one.
+/// Maximum number of entries that are listed individually.
 const NAMED_MAX: usize = 8;
 
 impl BootReport {
-    /// Takes the names of all partitions that it speaks of.
+    /// Looks up the names of all partitions that the report mentions.
     pub(super) fn name_partitions(&mut self, catalog: &Catalog) {
         let heads = self.rot.iter().flat_map(|(_, rot)| match &rot.lost {
             Lost::Entries(heads) => heads.as_slice(),
@@ -23,7 +23,7 @@ impl BootReport {
         self.names = hit.map(|id| (id, catalog.name_of(id))).collect();
     }
 
-    /// What damage took from the groups of a log, and where to see what that costs.
+    /// Describes what was lost from a log's commit groups, and where to check the impact.
     pub(crate) fn describe(&self, lost: &Lost) -> String {
         let Lost::Entries(heads) = lost else {
             return "they cannot be read, and partitions that the rest of the logs does not prove whole open read-only"
@@ -37,7 +37,7 @@ impl BootReport {
         format!("{}; `ringmain cluster health` says whether records are missing", entries.join(", "))
     }
 
-    /// The partition that a missing segment belongs to.
+    /// Returns the name of the partition that a missing segment belongs to.
     pub(crate) fn owner_of(&self, path: &str) -> String {
         partition_of(path).map_or_else(|| path.to_owned(), |id| self.name_of(id))
     }
@@ -47,12 +47,12 @@ impl BootReport {
     }
 }
 
-/// The partition in whose directory a file lies.
+/// Returns the partition whose directory contains `path`.
 fn partition_of(path: &str) -> Option<PartitionId> {
     path.split('/').find_map(parse_partition_directory)
 }
 
-/// What an entry of a log says.
+/// Describes a log entry.
 pub(super) fn describe_entry(head: &EntryHead) -> String {
     match head.kind {
         EntryKind::Append | EntryKind::Carried => {

@@ -1,138 +1,137 @@
-//! What booting needs of a data directory. Blocking: nothing is served yet.
+//! The data directory operations that boot needs. They block, because nothing is served yet.
 
 use core::fmt;
 
 use ringmain_wal::block::BLOCK_BYTES;
 
-/// What the root of an ext4 has, and what a check of one makes again: a disk of its own may be mounted on each directory.
+/// Exists in the root of an ext4 filesystem, and fsck recreates it. Any directory may be the mount point of its own disk.
 pub(crate) const LOST_AND_FOUND: &str = "lost+found";
 
-/// A data directory that is read. Paths are relative to it.
+/// Read access to a data directory. Paths are relative to it.
 pub trait ReadDirectory {
-    /// Names of files and directories in directory `path`, in any order; none if it does not exist.
+    /// Returns the names of the files and directories in `path`, in any order. The list is empty if `path` does not exist.
     ///
     /// # Errors
-    /// When it cannot be read.
+    /// Returns an error if the directory cannot be read.
     fn list(&mut self, path: &str) -> Result<Vec<String>, DirectoryError>;
 
-    /// The same, without directories and whatever else is no file.
+    /// Returns the names of only the regular files in `path`.
     ///
     /// # Errors
-    /// When it cannot be read.
+    /// Returns an error if the directory cannot be read.
     fn list_files(&mut self, path: &str) -> Result<Vec<String>, DirectoryError> {
         self.list(path)
     }
 
-    /// Bytes of a file; `None` if it does not exist.
+    /// Returns the size of a file, or `None` if it does not exist.
     ///
     /// # Errors
-    /// When that cannot be known.
+    /// Returns an error if the size cannot be determined.
     fn file_bytes(&mut self, path: &str) -> Result<Option<u64>, DirectoryError>;
 
-    /// Fills `buffer` from `position` on as far as the file goes, and says how far.
+    /// Reads from `position` until `buffer` is full or the file ends, and returns the number of bytes read.
     ///
     /// # Errors
-    /// When it cannot be read.
+    /// Returns an error if the file cannot be read.
     fn read(&mut self, path: &str, position: u64, buffer: &mut [u8]) -> Result<usize, DirectoryError>;
 }
 
-/// A data directory that is written as well.
+/// Read and write access to a data directory.
 pub trait Directory: ReadDirectory {
-    /// Makes sure that `path` is a directory, and those that it lies in, durably.
+    /// Durably creates the directory `path` and its parents, if they are missing.
     ///
     /// # Errors
-    /// When it cannot be made.
+    /// Returns an error if a directory cannot be created.
     fn create_directory(&mut self, path: &str) -> Result<(), DirectoryError>;
 
-    /// Writes whole blocks at a block of a file, which is made, durably, if it does not exist; durable on return.
+    /// Durably writes whole blocks at a block-aligned position, durably creating the file if it does not exist.
     ///
     /// # Errors
-    /// When that failed; then nothing is known of these blocks.
+    /// Returns an error if the write fails. The contents of these blocks are then unknown.
     fn write(&mut self, path: &str, position: u64, bytes: &[u8]) -> Result<(), DirectoryError>;
 
-    /// Writes whole blocks at a block of a file, which is made if it does not exist. A crash may undo all or some of it:
-    /// what was written is durable after [`sync`](Self::sync), a name that was made after
-    /// [`sync_directory`](Self::sync_directory).
+    /// Writes whole blocks at a block-aligned position, creating the file if it does not exist. A crash may undo some or all of it: the
+    /// data is durable after [`sync`](Self::sync), a new directory entry after [`sync_directory`](Self::sync_directory).
     ///
     /// # Errors
-    /// When that failed; then nothing is known of these blocks.
+    /// Returns an error if the write fails. The contents of these blocks are then unknown.
     fn write_deferred(&mut self, path: &str, position: u64, bytes: &[u8]) -> Result<(), DirectoryError>;
 
-    /// What was ever written to a file is durable on return.
+    /// Makes all earlier writes to a file durable.
     ///
     /// # Errors
-    /// When that failed.
+    /// Returns an error if the sync fails.
     fn sync(&mut self, path: &str) -> Result<(), DirectoryError>;
 
-    /// Names made and removed in directory `path`, empty for the whole, are durable on return.
+    /// Makes the entries created and removed in directory `path` durable. An empty path means the root.
     ///
     /// # Errors
-    /// When that failed.
+    /// Returns an error if the sync fails.
     fn sync_directory(&mut self, path: &str) -> Result<(), DirectoryError>;
 
-    /// Cuts a file to `bytes`, durably.
+    /// Durably truncates a file to `bytes`.
     ///
     /// # Errors
-    /// When that failed.
+    /// Returns an error if the truncation fails.
     fn truncate(&mut self, path: &str, bytes: u64) -> Result<(), DirectoryError>;
 
-    /// Gives the file `path` a second name in its directory, durably; done as well where that name is taken.
+    /// Durably creates a hard link to `path` in the same directory. Succeeds if that name already exists.
     ///
     /// # Errors
-    /// When that failed.
+    /// Returns an error if the link cannot be created.
     fn link(&mut self, path: &str, second: &str) -> Result<(), DirectoryError>;
 
-    /// Makes sure that there is no file `path`, durably.
+    /// Durably removes the file `path`, if it exists.
     ///
     /// # Errors
-    /// When that failed.
+    /// Returns an error if the removal fails.
     fn remove(&mut self, path: &str) -> Result<(), DirectoryError>;
 
-    /// The same, which a crash may undo.
+    /// Removes the file `path`, if it exists. A crash may undo the removal.
     ///
     /// # Errors
-    /// When that failed.
+    /// Returns an error if the removal fails.
     fn remove_deferred(&mut self, path: &str) -> Result<(), DirectoryError> {
         self.remove(path)
     }
 
-    /// Makes sure that there is no directory `path`, durably; it is empty.
+    /// Durably removes the empty directory `path`, if it exists.
     ///
     /// # Errors
-    /// When that failed, or something is in it.
+    /// Returns an error if the removal fails or the directory is not empty.
     fn remove_directory(&mut self, path: &str) -> Result<(), DirectoryError>;
 }
 
-/// Work on a data directory failed.
+/// An operation on a data directory failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DirectoryError {
     /// The file or directory.
     pub path: String,
-    /// What was to be done.
+    /// The operation that failed.
     pub operation: &'static str,
-    /// What the operating system said.
+    /// The operating system's error message.
     pub reason: String,
-    /// Its number for it, 0 if there is none.
+    /// The error number, or 0 if there is none.
     pub errno: i32,
 }
 
 impl DirectoryError {
-    /// Whether the disk, or somebody's share of it, has no room (`ENOSPC`, `EDQUOT`).
+    /// Returns whether the disk is full or a disk quota is exhausted (`ENOSPC`, `EDQUOT`).
     pub(crate) const fn is_for_room(&self) -> bool {
         const ENOSPC: i32 = 28;
         const EDQUOT: i32 = 122;
         matches!(self.errno, ENOSPC | EDQUOT)
     }
 
-    /// Whether the device does not give what was stored there (`EIO`).
+    /// Returns whether the device failed to return the stored data (`EIO`).
     pub(super) const fn is_of_device(&self) -> bool {
         const EIO: i32 = 5;
         self.errno == EIO
     }
 }
 
-/// Fills `buffer` with one of two copies, as far as the file goes. Blocks that the device does not give are filled with something
-/// that belongs to no copy: then the other one has to do.
+/// Reads one of two redundant copies into `buffer`, up to the end of the file. Unreadable blocks are filled with a pattern that no valid
+/// copy has, so that the other copy is used.
 pub(super) fn read_copy(
     directory: &mut dyn ReadDirectory,
     path: &str,

@@ -1,4 +1,4 @@
-//! The real data directory.
+//! The data directory on a real filesystem.
 
 use core::num::NonZero;
 use std::fs::{self, File, OpenOptions};
@@ -15,32 +15,32 @@ use super::directory::{Directory, DirectoryError, LOST_AND_FOUND, ReadDirectory}
 use super::identity::{self, JOINING, SUPERBLOCK};
 use super::membership::{CLAIMED, DETACHED, SEEDS};
 
-/// Reads of this size are those of someone who goes on from there.
+/// Reads of at least this size are assumed to be sequential.
 const LARGE_READ_BYTES: usize = 256 * 1024;
-/// How much the disk is asked for ahead of them.
+/// How far to read ahead of such reads.
 const READ_AHEAD_BYTES: NonZero<u64> = NonZero::new(4 * 1024 * 1024).expect("more than none");
 
-/// Held by a running broker.
+/// The lock file, held by a running broker.
 pub(crate) const LOCK: &str = "lock";
 
-/// Room for a start on a full disk, in the root of the data directory.
+/// A file in the root of the data directory that reserves space for booting on a full disk.
 pub(crate) const START_RESERVE: &str = "reserve-start";
 
-/// A data directory that this process has to itself.
+/// A data directory that this process has locked exclusively.
 #[derive(Debug)]
 pub struct DataDirectory {
     root: PathBuf,
-    /// The file that was used last, kept open: files are read and written a piece at a time. What was written through it
-    /// is synced through it, so that no error is lost in between.
+    /// The most recently used file, kept open because files are read and written in chunks. Writes are synced through the same descriptor,
+    /// so that no error is lost in between.
     open: Option<OpenFile>,
-    /// Released when the process ends, however it ends. None where no broker ever was and nothing may be made.
+    /// Released when the process exits for any reason. `None` if no broker has ever run here and nothing may be created.
     _lock: Option<File>,
-    /// The directory, locked itself: whoever tidies up may remove that file while a broker runs. It stays locked until every
-    /// [`descriptor`](Self::descriptor) of it is closed, too.
+    /// The directory itself is locked too, because someone may delete the lock file while a broker runs. It stays locked until every
+    /// [`descriptor`](Self::descriptor) of it is closed as well.
     itself: File,
 }
 
-/// A data directory that no broker has meanwhile, and in which nothing is ever written.
+/// A read-only data directory that no broker can use while it is open.
 #[derive(Debug)]
 pub struct StoppedDirectory(DataDirectory);
 
@@ -53,34 +53,34 @@ struct OpenFile {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Access {
-    /// It exists and is only read.
+    /// The file exists and is only read.
     Read,
-    /// Read and written, and made if it does not exist.
+    /// The file is read and written, and created if it does not exist.
     Write,
 }
 
-/// Why a data directory cannot be had.
+/// Why a data directory cannot be locked.
 #[derive(Debug)]
 pub enum LockError {
-    /// Another broker has it.
+    /// Another broker holds the lock.
     Held {
-        /// What that broker said of itself.
+        /// That broker's description, from the lock file.
         holder: String,
     },
-    /// It holds something else than a broker's data.
+    /// The directory holds something other than a broker's data.
     Foreign {
-        /// One of the names in it.
+        /// One of the unexpected names in it.
         stranger: String,
     },
-    /// It cannot be made or opened.
+    /// The directory cannot be created or opened.
     Failed(DirectoryError),
 }
 
 impl DataDirectory {
-    /// Makes the directory if it does not exist, and locks it.
+    /// Creates the directory if it does not exist, and locks it.
     ///
     /// # Errors
-    /// When another broker has it, or it cannot be made or written.
+    /// Returns an error if another broker holds the lock, or the directory cannot be created or written.
     pub fn lock(root: &Path) -> Result<Self, LockError> {
         let failed = |operation| {
             move |error: io::Error| {
@@ -91,7 +91,8 @@ impl DataDirectory {
         if let Some(stranger) = find_stranger(root).map_err(failed("list the data directory"))? {
             return Err(LockError::Foreign { stranger });
         }
-        // Before the file is made: where another broker runs without one, it is not to seem the lock of this one.
+        // Lock the directory before creating the lock file. If another broker runs without that file, a new one must not look like its
+        // lock.
         let itself = File::open(root).map_err(failed("lock the data directory"))?;
         check_locked(root, itself.try_lock())?;
         let path = root.join(LOCK);
@@ -103,21 +104,21 @@ impl DataDirectory {
             .open(path)
             .map_err(failed("lock the data directory"))?;
         check_locked(root, lock.try_lock())?;
-        // Only for people; on a full disk it is left out.
+        // Informational only, and skipped on a full disk.
         let holder = format!("process {}\n", std::process::id());
         let _ = lock.set_len(0).and_then(|()| lock.write_all_at(holder.as_bytes(), 0));
         Ok(Self { root: root.to_owned(), open: None, _lock: Some(lock), itself })
     }
 
-    /// Where it is.
+    /// Returns the directory's path.
     pub fn root(&self) -> &Path {
         &self.root
     }
 
-    /// The directory, for whoever works in it: nobody else can lock it before that is over.
+    /// Returns a descriptor of the directory. No other process can lock the directory until it is closed.
     ///
     /// # Errors
-    /// When there are no descriptors left.
+    /// Returns an error if no descriptors are left.
     pub fn descriptor(&self) -> io::Result<OwnedFd> {
         Ok(self.itself.try_clone()?.into())
     }
@@ -141,7 +142,7 @@ impl DataDirectory {
         Ok(&self.open.insert(open).file)
     }
 
-    /// Names of those entries of a directory that `is_wanted` says.
+    /// Returns the names of the directory entries that satisfy `is_wanted`.
     fn list_where(
         &self,
         path: &str,
@@ -163,7 +164,7 @@ impl DataDirectory {
         Ok(names)
     }
 
-    /// Makes durable what was made or removed at `path`, where the directory that it was in may be gone as well.
+    /// Makes the creation or removal of `path` durable, even if its parent directory was removed too.
     fn sync_parent(&self, path: &str) -> io::Result<()> {
         for parent in Path::new(path).ancestors().skip(1) {
             match File::open(self.root.join(parent)) {
@@ -181,10 +182,10 @@ impl DataDirectory {
 }
 
 impl StoppedDirectory {
-    /// Locks the directory as it is. Others may read it at the same time; no broker can be started on it.
+    /// Locks the directory without changing it. Other readers are allowed, but no broker can start on it.
     ///
     /// # Errors
-    /// When a broker has it, or it cannot be read.
+    /// Returns an error if a broker holds the lock or the directory cannot be read.
     pub fn lock(root: &Path) -> Result<Self, LockError> {
         let failed = |error| {
             LockError::Failed(described(&root.display().to_string(), "read the data directory", &error))
@@ -204,7 +205,7 @@ impl StoppedDirectory {
     }
 }
 
-/// The node that a data directory belongs to, read without its lock. None if it is new or cannot be read; a start reports why.
+/// Returns the node that a data directory belongs to, without locking it. Returns `None` if it is new or unreadable; boot reports why.
 pub fn stored_node(root: &Path) -> Option<NodeId> {
     let mut directory =
         DataDirectory { root: root.to_owned(), open: None, _lock: None, itself: File::open(root).ok()? };
@@ -212,8 +213,8 @@ pub fn stored_node(root: &Path) -> Option<NodeId> {
     identity::find(&slots).ok().map(|superblock| superblock.node_id)
 }
 
-/// Makes a directory and those that it lies in, as far as they are missing. What is made lasts, and nothing is asked of
-/// directories that were there: the broker may not even be allowed to open them.
+/// Durably creates a directory and its missing parents. Existing directories need no access: the broker may not even be allowed to open
+/// them.
 fn create_durably(directory: &Path) -> io::Result<()> {
     let named = directory.ancestors().filter(|path| !path.as_os_str().is_empty());
     let missing: Vec<&Path> = named.take_while(|path| matches!(path.try_exists(), Ok(false))).collect();
@@ -221,18 +222,18 @@ fn create_durably(directory: &Path) -> io::Result<()> {
     missing.into_iter().try_for_each(sync_name)
 }
 
-/// Makes the name of a new directory last.
+/// Makes the directory entry of a new directory durable.
 fn sync_name(directory: &Path) -> io::Result<()> {
     let parent = directory.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     match File::open(parent) {
         Ok(parent) => parent.sync_all(),
-        // Names can be made in a directory that cannot be read; then the whole filesystem is asked, through the new one.
+        // A directory can be writable but not readable. In that case, sync the whole filesystem through the new directory.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(syncfs(File::open(directory)?)?),
         Err(error) => Err(error),
     }
 }
 
-/// What came of trying to lock.
+/// Converts the result of a lock attempt.
 fn check_locked(root: &Path, tried: Result<(), fs::TryLockError>) -> Result<(), LockError> {
     match tried {
         Ok(()) => Ok(()),
@@ -247,9 +248,9 @@ fn check_locked(root: &Path, tried: Result<(), fs::TryLockError>) -> Result<(), 
     }
 }
 
-/// Something in a directory that no broker has ever used, and that is not a broker's.
+/// Returns an entry that does not belong to a broker, in a directory that no broker has used yet.
 fn find_stranger(root: &Path) -> io::Result<Option<String>> {
-    /// What a broker makes beside the superblock, and what a new filesystem has.
+    /// The entries that a broker creates besides the superblock, and those of a new filesystem.
     const EXPECTED: &[&str] = &[
         LOCK,
         "logs",
@@ -277,7 +278,7 @@ fn find_stranger(root: &Path) -> io::Result<Option<String>> {
     Ok(None)
 }
 
-/// What is missing was removed before.
+/// Treats a missing file as already removed.
 fn unless_missing(removed: io::Result<()>) -> io::Result<()> {
     match removed {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -301,7 +302,7 @@ impl ReadDirectory for DataDirectory {
 
     fn list_files(&mut self, path: &str) -> Result<Vec<String>, DirectoryError> {
         self.list_where(path, |entry| match entry.file_type() {
-            // Somebody may have moved a segment to another disk.
+            // A segment may have been moved to another disk.
             Ok(kind) if kind.is_symlink() => fs::metadata(entry.path()).is_ok_and(|found| found.is_file()),
             kind => kind.is_ok_and(|kind| kind.is_file()),
         })
@@ -327,7 +328,7 @@ impl ReadDirectory for DataDirectory {
             }
         }
         if filled >= LARGE_READ_BYTES {
-            // Without it the disk would rest while the piece is looked through. Only advice: nothing rests on its being heeded.
+            // Keeps the disk busy while this chunk is processed. It is only a hint, and nothing depends on it.
             let _ = fadvise(file, position + filled as u64, Some(READ_AHEAD_BYTES), Advice::WillNeed);
         }
         Ok(filled)
@@ -345,7 +346,7 @@ impl Directory for DataDirectory {
     fn write(&mut self, path: &str, position: u64, bytes: &[u8]) -> Result<(), DirectoryError> {
         self.write_deferred(path, position, bytes)?;
         self.sync(path)?;
-        // A file that was there may be one whose making was cut off before this.
+        // Even an existing file may lack a durable directory entry, if its creation was interrupted.
         self.sync_parent(path).map_err(|error| self.failed(path, "write", &error))
     }
 

@@ -23,7 +23,7 @@ use super::directory::{Directory, ReadDirectory};
 
 /// The file in the data directory.
 pub(super) const STARTS: &str = "starts";
-/// How many starts are remembered.
+/// The number of starts that are remembered.
 const SLOTS: u32 = 256;
 const HEADER_BYTES: usize = 18;
 const LOG_BYTES: usize = 14;

@@ -1,4 +1,4 @@
-//! The superblock: whose directory this is, and a new generation for every start.
+//! Manages the superblock, which identifies the directory's node and gets a new generation on every boot.
 
 use ringmain_wal::block::BLOCK_BYTES;
 use ringmain_wal::group::Generation;
@@ -10,13 +10,13 @@ use super::{BootError, BootOptions};
 
 /// The file in the data directory.
 pub const SUPERBLOCK: &str = "superblock";
-/// The name of the disk while there is no superblock for it: that needs the node's id, which the cluster may give.
+/// Holds the disk id until there is a superblock. The superblock needs the node id, which the cluster may assign.
 pub(super) const JOINING: &str = "joining";
 /// Directories that shards expect to exist.
 const DIRECTORIES: &[&str] =
     &[ringmain_shard::store::LOG_DIRECTORY, ringmain_wal::names::PARTITIONS_DIRECTORY];
 
-/// The superblock as the last start left it, made durable again; generation 0 for a new directory.
+/// Loads the superblock of the last run and makes it durable again. A new directory gets generation 0.
 pub(super) fn load(directory: &mut dyn Directory, options: BootOptions) -> Result<Superblock, BootError> {
     match find(&read_slots(directory)?) {
         Ok(superblock) if superblock.node_id != options.node => Err(BootError::Identity(format!(
@@ -24,7 +24,7 @@ pub(super) fn load(directory: &mut dyn Directory, options: BootOptions) -> Resul
             superblock.node_id, options.node, superblock.node_id
         ))),
         Ok(superblock) => {
-            // A start that was cut off may have left it in the kernel's cache only, and the next one goes where the other is.
+            // An interrupted boot may have left this slot only in the page cache, and the next write overwrites the other slot.
             write(directory, &superblock)?;
             Ok(superblock)
         }
@@ -35,12 +35,12 @@ pub(super) fn load(directory: &mut dyn Directory, options: BootOptions) -> Resul
     }
 }
 
-/// The name under which a new directory asks to join a cluster, durably: the one of an earlier attempt, or else `drawn`.
+/// Durably chooses the disk id with which a new directory requests to join a cluster: that of an earlier attempt, or else `drawn`.
 ///
-/// A member gets copies that vote from the moment it is admitted. If it came back under another name, they would be lost ones.
+/// A member gets voting replicas as soon as it is admitted. If it returned with another disk id, they would count as lost.
 ///
 /// # Errors
-/// When the directory fails.
+/// Returns an error if a directory operation fails.
 pub fn name_disk(directory: &mut dyn Directory, drawn: [u8; 16]) -> Result<[u8; 16], DirectoryError> {
     let mut found = [0; 16];
     if directory.file_bytes(JOINING)?.is_some() {
@@ -49,12 +49,12 @@ pub fn name_disk(directory: &mut dyn Directory, drawn: [u8; 16]) -> Result<[u8; 
     let name = if found == [0; 16] { drawn } else { found };
     let mut block = [0; BLOCK_BYTES];
     block[..name.len()].copy_from_slice(&name);
-    // One that was found may be in the kernel's cache only.
+    // An existing id may be only in the page cache.
     directory.write(JOINING, 0, &block)?;
     Ok(name)
 }
 
-/// Both slots as they stand in the file; zeroes where it ends or does not exist.
+/// Reads both slots. Bytes past the end of the file, or of a missing file, are zero.
 pub(super) fn read_slots(directory: &mut dyn ReadDirectory) -> Result<[[u8; SLOT_BYTES]; 2], DirectoryError> {
     let mut slots = [[0; SLOT_BYTES]; 2];
     if directory.file_bytes(SUPERBLOCK)?.is_some() {
@@ -65,7 +65,7 @@ pub(super) fn read_slots(directory: &mut dyn ReadDirectory) -> Result<[[u8; SLOT
     Ok(slots)
 }
 
-/// The superblock that they hold; [`SuperblockError::Empty`] for a new directory.
+/// Returns the superblock in the slots, or [`SuperblockError::Empty`] for a new directory.
 pub(super) fn find(slots: &[[u8; SLOT_BYTES]; 2]) -> Result<Superblock, SuperblockError> {
     match choose(&slots[0], &slots[1]) {
         Err(SuperblockError::WrongMagic | SuperblockError::Damaged) if is_first_write_cut_short(slots) => {
@@ -75,35 +75,35 @@ pub(super) fn find(slots: &[[u8; SLOT_BYTES]; 2]) -> Result<Superblock, Superblo
     }
 }
 
-/// Whether a start would make a new node of it.
+/// Returns whether boot would initialize the directory as a new node.
 pub(super) fn is_new(directory: &mut dyn ReadDirectory) -> bool {
     let is_empty =
         read_slots(directory).is_ok_and(|slots| matches!(find(&slots), Err(SuperblockError::Empty)));
-    // Its folders need not exist yet.
+    // The subdirectories may not exist yet.
     is_empty && !matches!(find_data(directory), Ok(Some(_)))
 }
 
-/// Whether a directory's very first write was cut short, which leaves some sectors of its first slot. Nothing was logged
-/// before it was whole, so the directory is as good as new; where there are logs all the same, creating it refuses.
+/// Returns whether the directory's very first write was torn, leaving only some sectors of the first slot. Nothing is logged before that
+/// write completes, so the directory counts as new. If it has logs anyway, initialization fails.
 fn is_first_write_cut_short(slots: &[[u8; SLOT_BYTES]; 2]) -> bool {
-    /// Nothing is in between the fields at the front and the checksum at the end.
+    /// A slot is all zeroes between the fields at its start and the checksum at its end.
     const SECTOR_BYTES: usize = 512;
     const CHECKSUM_BYTES: usize = 4;
     let (front, rest) = slots[0].split_at(SECTOR_BYTES);
     let between = &rest[..rest.len() - CHECKSUM_BYTES];
-    // Whatever else has a file of this name is not to be written over.
+    // Do not overwrite an unrelated file of the same name.
     decode(front, 0) != Err(SuperblockError::WrongMagic)
         && between.iter().chain(&slots[1]).all(|&byte| byte == 0)
 }
 
-/// Starts a generation: durable before anything is written under it, and in both copies. One that knew only the start before would
-/// not do in place of the other: there are logs newer than that.
+/// Starts a new generation. It is durable in both copies before anything is written under it: a copy with the previous generation could not
+/// replace the other, because there would be logs newer than it.
 pub(super) fn begin_generation(
     directory: &mut dyn Directory,
     before: &Superblock,
     shards: u16,
 ) -> Result<Superblock, BootError> {
-    // Before anything is promised under that name: a directory that is emptied but for this file must get another one.
+    // Remove it before anything is promised under this disk id: a directory that is emptied except for this file must get a new id.
     if before.generation == Generation(0) && directory.file_bytes(JOINING)?.is_some() {
         directory.remove(JOINING)?;
     }
@@ -117,7 +117,7 @@ pub(super) fn begin_generation(
     Ok(second)
 }
 
-/// A log, or a partition's directory: there is none in a directory that is as good as new.
+/// Returns the path of any log or partition directory. A directory that counts as new has none.
 pub(super) fn find_data(directory: &mut dyn ReadDirectory) -> Result<Option<String>, DirectoryError> {
     for path in DIRECTORIES {
         let names = directory.list(path)?;

@@ -1,4 +1,4 @@
-//! Makes durable what replaying the logs of former starts gave, and writes down where each of them ends.
+//! Makes the replayed logs of previous runs durable and records where each of them ends.
 
 use std::collections::VecDeque;
 
@@ -18,10 +18,10 @@ use super::replay::{GroupPastMark, ReplayedLog};
 
 /// The file in the data directory.
 pub(super) const CHECKPOINT: &str = "checkpoint";
-/// Bytes of a slot of the checkpoint: room for some ten thousand logs.
+/// Size of a checkpoint slot, enough for about ten thousand logs.
 pub(super) const CHECKPOINT_SLOT_BYTES: usize = 256 * 1024;
 
-/// Both slots as they stand in the file; zeroes where it ends or does not exist.
+/// Reads both slots. Bytes past the end of the file, or of a missing file, are zero.
 pub(super) fn read_checkpoint_slots(
     directory: &mut dyn ReadDirectory,
 ) -> Result<[Vec<u8>; 2], DirectoryError> {
@@ -34,19 +34,19 @@ pub(super) fn read_checkpoint_slots(
     Ok(slots)
 }
 
-/// The checkpoint as the last start left it, made durable again.
+/// Loads the checkpoint of the last run and makes it durable again.
 pub(super) fn load_checkpoint(directory: &mut dyn Directory) -> Result<Checkpoint, BootError> {
     let slots = read_checkpoint_slots(directory)?;
     match checkpoint::choose(&slots[0], &slots[1]) {
         Ok(checkpoint) => {
-            // Files are removed on the strength of it: what a write that never completed left must not be taken back.
+            // Files are removed based on this checkpoint, so it must not be lost even if its write never completed.
             save_checkpoint(directory, &checkpoint)?;
             let place = checkpoint.next_slot();
             let other = checkpoint::decode(&slots[place], place);
             if other.is_ok_and(|other| other.oldest_generation == checkpoint.oldest_generation) {
                 return Ok(checkpoint);
             }
-            // The last start ended between the two copies: alone, the other one would miss those files.
+            // The last run stopped between writing the two copies. On its own, the other copy would report those files as missing.
             let second = Checkpoint { write_number: checkpoint.write_number + 1, ..checkpoint };
             save_checkpoint(directory, &second)?;
             Ok(second)
@@ -55,7 +55,7 @@ pub(super) fn load_checkpoint(directory: &mut dyn Directory) -> Result<Checkpoin
     }
 }
 
-/// Writes groups past the last durable mark again, of logs that this start is the first to read.
+/// Rewrites the commit groups past the last durable LSN, in logs that this boot is the first to read.
 pub(super) fn write_past_mark(directory: &mut dyn Directory, logs: &[ReplayedLog]) -> Result<(), BootError> {
     for ReplayedLog { generation, log, past_mark, .. } in logs {
         for groups in past_mark.chunk_by(|one, next| one.file == next.file) {
@@ -65,7 +65,7 @@ pub(super) fn write_past_mark(directory: &mut dyn Directory, logs: &[ReplayedLog
     Ok(())
 }
 
-/// Puts right the headers that replay has read as they were written: once it is noted where the logs end, they would be rot.
+/// Writes back the headers that replay has corrected. Once the log ends are recorded, they would count as corruption.
 pub(super) fn mend_headers(directory: &mut dyn Directory, logs: &[ReplayedLog]) -> Result<(), BootError> {
     for ReplayedLog { generation, log, report, .. } in logs {
         for Mended { file, position, byte, .. } in &report.mended {
@@ -80,8 +80,8 @@ pub(super) fn mend_headers(directory: &mut dyn Directory, logs: &[ReplayedLog]) 
     Ok(())
 }
 
-/// Notes in the checkpoint where each log ends: what is served from now on must never again be taken for a torn tail.
-/// Then gives back the space that none of them needs. Says what is to be removed once nothing rests on them.
+/// Records in the checkpoint where each log ends, so that data served from now on is never mistaken for a torn tail. Then frees the space
+/// that no log needs. Returns what to remove once nothing depends on the logs.
 pub(super) fn note_ends(
     directory: &mut dyn Directory,
     known: Checkpoint,
@@ -92,22 +92,22 @@ pub(super) fn note_ends(
     let is_noted = |&(generation, log): &(Generation, LogId)| {
         known.logs.iter().any(|extent| (extent.generation, extent.log) == (generation, log))
     };
-    // A start that comes before the damage has been logged must meet it again.
+    // If the node restarts before the damage is logged, that boot must detect it again.
     let newly_missing = missing.iter().copied().filter(|missing| !is_noted(missing));
     let mut extents: Vec<LogExtent> =
         newly_missing.map(|(generation, log)| LogExtent { generation, log, last: Sequence::ZERO }).collect();
     for ReplayedLog { generation, log, report, .. } in logs {
         let former = known.logs.iter().find(|extent| (extent.generation, extent.log) == (*generation, *log));
-        // With the rot behind the last group that is left, or the next start would take the log for whole. Of a log without any
-        // group the numbers are not known.
+        // Include the corruption after the last surviving group, or the next boot would consider the log intact. A log without any group
+        // has no known sequence numbers.
         let rotten = report.rot.iter().map(|rot| rot.last).filter(|_| report.groups > 0);
         let last = rotten.fold(report.last_sequence, Sequence::max);
-        // Where files are gone from its end it may go on behind that: all of it counts if they are back at the next start.
+        // If its last files are missing, the log may continue further. All of it counts if they are back at the next boot.
         let last = if report.is_end_lost { Sequence::ZERO } else { last };
         let last = last.max(former.map_or(Sequence::ZERO, |extent| extent.last));
         extents.push(LogExtent { generation: *generation, log: *log, last });
     }
-    // What was not replayed stays noted: logs that vanished, and rotten ones kept for whoever repairs them.
+    // Logs that were not replayed stay recorded: those that vanished, and corrupt ones kept for repair.
     let is_other = |extent: &&LogExtent| {
         !logs.iter().any(|log| (log.generation, log.log) == (extent.generation, extent.log))
     };
@@ -115,8 +115,7 @@ pub(super) fn note_ends(
     extents.sort_by_key(|extent| (extent.generation, extent.log));
     let mut noted = known;
     if noted.logs != extents {
-        // What is noted has to be there from now on: a log that never got as far as its first group may not have its name
-        // for good yet.
+        // A recorded log must exist from now on, and one that never got its first group may not have a durable directory entry yet.
         directory.sync_directory(LOG_DIRECTORY)?;
         noted = Checkpoint { write_number: noted.write_number + 1, logs: extents, ..noted };
         save_checkpoint(directory, &noted)?;
@@ -127,7 +126,7 @@ pub(super) fn note_ends(
     former_logs(noted, logs, serving)
 }
 
-/// Where the logs end that are whole. One of the last start that is not there, and is not missed, never had a group.
+/// Returns the ends of the intact logs. A log of the last run that neither exists nor counts as missing never had a group.
 pub(super) fn ends_of(
     before: &Superblock,
     logs: &[ReplayedLog],
@@ -146,7 +145,7 @@ pub(super) fn ends_of(
     found.chain(unwritten).collect()
 }
 
-/// What is removed once every shard has settled what it has of former starts. Rotten logs stay, noted.
+/// Returns what to remove once every shard has flushed its data from previous runs. Corrupt logs are kept and stay recorded.
 fn former_logs(
     noted: Checkpoint,
     logs: &[ReplayedLog],
@@ -159,8 +158,8 @@ fn former_logs(
     };
     let kept = noted.logs.iter().copied().filter(is_kept).collect();
     let first = Checkpoint { write_number: noted.write_number + 1, oldest_generation: serving, logs: kept };
-    // A copy that still named the logs would miss them where the other one is damaged, and with them whatever partition has no
-    // entry in the logs to come.
+    // If one copy still listed the logs and the other were damaged, the logs would count as missing, and with them every partition without
+    // an entry in later logs.
     let second = Checkpoint { write_number: first.write_number + 1, ..first.clone() };
     let mut checkpoint_slots = VecDeque::new();
     for checkpoint in [first, second] {
@@ -180,15 +179,14 @@ fn former_logs(
     Ok(FormerLogs { checkpoint_path: CHECKPOINT.to_owned(), checkpoint_slots, paths })
 }
 
-/// Makes the checkpoint of a new directory, both slots at their full size, so that writing it never needs room.
+/// Creates the checkpoint of a new directory with both slots at full size, so that writing it never needs free space.
 pub(super) fn create_checkpoint(directory: &mut dyn Directory) -> Result<(), BootError> {
     directory.write(CHECKPOINT, 0, &vec![0; 2 * CHECKPOINT_SLOT_BYTES])?;
     save_checkpoint(directory, &Checkpoint::default())
 }
 
-/// Makes groups of a file durable by writing them again. A sync alone would not do: after one that failed, the kernel may
-/// take for written what is not, and the next one succeeds without writing it. The bytes are the same, so that a write cut
-/// short hurts nothing.
+/// Makes commit groups durable by rewriting them. A sync is not enough: after a failed sync the kernel may mark unwritten pages clean, and
+/// the next sync succeeds without writing them. The bytes are unchanged, so a torn write does no harm.
 fn write_again(directory: &mut dyn Directory, path: &str, groups: &[GroupPastMark]) -> Result<(), BootError> {
     for GroupPastMark { range, .. } in groups {
         let mut bytes = vec![0; usize::try_from(range.end - range.start).unwrap_or(usize::MAX)];
@@ -198,17 +196,16 @@ fn write_again(directory: &mut dyn Directory, path: &str, groups: &[GroupPastMar
         }
         directory.write_deferred(path, range.start, &bytes)?;
     }
-    // One for all of them: a thousand may have waited for a sync.
+    // Sync once for all groups: a thousand may have been waiting for a sync.
     directory.sync(path)?;
     Ok(directory.sync_directory(LOG_DIRECTORY)?)
 }
 
-/// Gives back the space that a log of a former generation does not need: files it never came to, and what was prepared
-/// behind its last group.
+/// Frees the space that a log of a previous generation does not need: files it never reached, and preallocated space after its last group.
 fn trim(directory: &mut dyn Directory, replayed: &ReplayedLog) -> Result<(), BootError> {
     let ReplayedLog { generation, log, files, report, .. } = replayed;
     if !report.rot.is_empty() {
-        // Whoever repairs it will want to see all there is.
+        // Keep everything for a later repair.
         return Ok(());
     }
     let (last_file, end) = report.end;
@@ -228,7 +225,7 @@ fn save_checkpoint(directory: &mut dyn Directory, checkpoint: &Checkpoint) -> Re
     Ok(directory.write(CHECKPOINT, position, &bytes)?)
 }
 
-/// Where a checkpoint belongs, and its bytes.
+/// Returns the file position and the encoded bytes of a checkpoint.
 fn encode_checkpoint(checkpoint: &Checkpoint) -> Result<(u64, Bytes), BootError> {
     let bytes = checkpoint
         .encode_used(CHECKPOINT_SLOT_BYTES)

@@ -9,19 +9,19 @@ use super::directory::{Directory, DirectoryError, ReadDirectory};
 
 /// The addresses of the latest `--join`, one `host:port` a line.
 pub(super) const SEEDS: &str = "seeds";
-/// Exists once a cluster has claimed this directory's node as its member while it ran alone. Holds the claim: the id of that member, `@`, and the
-/// address of another one.
+/// Exists once a cluster has claimed this directory's node as its member while it ran alone. Holds the claim: the id of that member, `@`,
+/// and the address of another member.
 pub(super) const CLAIMED: &str = "claimed";
-/// Exists once an operator has decided that this directory's node runs alone all the same.
+/// Exists once an operator has decided that this directory's node runs alone despite a claim.
 pub(super) const DETACHED: &str = "detached";
 
-/// Longest text that is read from one of these files.
+/// Maximum length of the text read from one of these files.
 const TEXT_BYTES_MAX: u64 = 64 << 10;
 
-/// The hosts and ports that the node was last told to join.
+/// Returns the hosts and ports from the node's last `--join`.
 ///
 /// # Errors
-/// When the directory fails.
+/// Returns an error if a directory operation fails.
 pub(crate) fn load_seeds(directory: &mut dyn ReadDirectory) -> Result<Vec<(String, u16)>, DirectoryError> {
     let parse = |line: &str| {
         line.rsplit_once(':').and_then(|(host, port)| Some((host.to_owned(), port.parse().ok()?)))
@@ -29,10 +29,10 @@ pub(crate) fn load_seeds(directory: &mut dyn ReadDirectory) -> Result<Vec<(Strin
     Ok(read_text(directory, SEEDS)?.unwrap_or_default().lines().filter_map(parse).collect())
 }
 
-/// Stores them for later starts without `--join`.
+/// Stores the seed addresses for later starts without `--join`.
 ///
 /// # Errors
-/// When the directory fails.
+/// Returns an error if a directory operation fails.
 pub(crate) fn store_seeds(
     directory: &mut dyn Directory,
     seeds: &[(String, u16)],
@@ -47,11 +47,11 @@ pub(crate) fn store_seeds(
 /// What a cluster's claim means for a node that is about to run alone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Claim {
-    /// It has been claimed, and must not start.
+    /// The node has been claimed and must not start.
     Recorded(String),
-    /// A claim stops it. It has no topics yet, so it is probably a member that has lost its disk.
+    /// A claim stops the node. It has no topics yet, so it is probably a member that has lost its disk.
     Stops,
-    /// A claim is only reported. It is in use as a single node, which a stray cluster must not be able to stop.
+    /// A claim is only reported. The node is in use as a single node, which a stray cluster must not be able to stop.
     Reported,
 }
 
@@ -59,7 +59,7 @@ impl Claim {
     /// Reads the state of a directory that has just been booted.
     ///
     /// # Errors
-    /// When the directory fails.
+    /// Returns an error if a directory operation fails.
     pub fn of(directory: &mut dyn Directory, booted: &Booted) -> Result<Self, DirectoryError> {
         if directory.file_bytes(DETACHED)?.is_some() {
             return Ok(Self::Reported);
@@ -70,7 +70,7 @@ impl Claim {
         Ok(read_text(directory, CLAIMED)?.map_or(unclaimed, Self::Recorded))
     }
 
-    /// The claim, if a shard has stopped with `message` because of one.
+    /// Returns the claim, if `message` shows that a shard stopped because of one.
     pub fn claimant(message: &str) -> Option<&str> {
         message.strip_prefix(DISK_LOST)
     }
@@ -78,7 +78,7 @@ impl Claim {
     /// Records a claim durably.
     ///
     /// # Errors
-    /// When the directory fails.
+    /// Returns an error if a directory operation fails.
     pub fn record(directory: &mut dyn Directory, claim: &str) -> Result<(), DirectoryError> {
         write_text(directory, CLAIMED, claim)
     }
@@ -86,7 +86,7 @@ impl Claim {
     /// Lets this directory's node run alone from now on. Returns whether it had been claimed.
     ///
     /// # Errors
-    /// When the directory fails.
+    /// Returns an error if a directory operation fails.
     pub fn lift(directory: &mut dyn Directory) -> Result<bool, DirectoryError> {
         let is_claimed = directory.file_bytes(CLAIMED)?.is_some();
         if is_claimed {
@@ -96,7 +96,7 @@ impl Claim {
         Ok(is_claimed)
     }
 
-    /// The error of a claimed node whose data directory is `path`.
+    /// Returns the error message for a claimed node whose data directory is `path`.
     pub fn refusal(claim: &str, path: &str) -> String {
         let (node, address) = claim_parts(claim);
         format!(
@@ -107,7 +107,7 @@ impl Claim {
     }
 }
 
-/// The text of a file without its padding; none if the file does not exist.
+/// Returns the text of a file without its padding, or `None` if the file does not exist.
 fn read_text(directory: &mut dyn ReadDirectory, path: &str) -> Result<Option<String>, DirectoryError> {
     let Some(length) = directory.file_bytes(path)? else { return Ok(None) };
     let mut bytes = vec![0; length.min(TEXT_BYTES_MAX) as usize];

@@ -1,8 +1,8 @@
-//! From a data directory to shards that can serve: identity, generation, replay of all logs, topics.
+//! Boots a node from its data directory: loads its identity, replays all logs, rebuilds the topics and starts a new generation.
 //!
-//! Logic over a [`Directory`]; the real one is in `disk`, the simulator has its own. Order matters, and each step is
-//! durable before the next: what was replayed is synced, the checkpoint says where each old log ends, the superblock
-//! takes a new generation. A crash at any point is met by the next start, which does the same again.
+//! The logic runs on a [`Directory`]; the real one is in `disk`, and the simulator has its own. Order matters, and each step is durable
+//! before the next: the replayed data is synced, the checkpoint records where each old log ends, and the superblock gets a new generation.
+//! After a crash at any point, the next boot repeats these steps.
 
 pub mod directory;
 pub mod disk;
@@ -42,84 +42,84 @@ use directory::{Directory, DirectoryError, ReadDirectory};
 use logs::{ends_of, load_checkpoint, mend_headers, note_ends, write_past_mark};
 use replay::{Replayed, find_logs, replay_logs};
 
-/// What a node is started as.
+/// The options for booting a node.
 #[derive(Clone, Copy, Debug)]
 pub struct BootOptions {
-    /// The node.
+    /// The node's id.
     pub node: NodeId,
-    /// Shards it will have.
+    /// The number of shards.
     pub shards: u16,
-    /// Memory for batches that lie in no segment yet; above it, a start settles as it replays.
+    /// Memory limit for batches that are not yet in a segment. Above it, boot flushes during replay.
     pub tail_bytes_max: usize,
-    /// When it is, for the age of segments.
+    /// The current time, for the age of segments.
     pub now: TimestampMs,
-    /// Used where the directory is new.
+    /// Used if the directory is new.
     pub entropy: Entropy,
 }
 
-/// Random bytes for the names of a new data directory.
+/// Random bytes for the ids of a new data directory.
 #[derive(Clone, Copy, Debug)]
 pub struct Entropy {
-    /// Names the cluster.
+    /// The cluster id.
     pub cluster_id: [u8; 16],
-    /// Names the disk.
+    /// The disk id.
     pub disk_id: [u8; 16],
     /// The directory's secret.
     pub salt: LogSalt,
 }
 
-/// A node ready to be spread over its shards.
+/// The state of a booted node, ready to be handed to its shards.
 #[derive(Debug)]
 pub struct Booted {
-    /// Whose directory it is, under its new generation.
+    /// The directory's superblock, with the new generation.
     pub superblock: Superblock,
     /// The topics.
     pub catalog: Catalog,
     /// Partitions by shard; the metadata log is among shard 0's.
     pub partitions: Vec<Vec<Partition>>,
-    /// Those that were found damaged.
+    /// The partitions that were found damaged.
     pub damaged: BTreeSet<PartitionId>,
-    /// What there is to tell.
+    /// The findings to report.
     pub report: BootReport,
-    /// What can be removed once no partition rests on it.
+    /// Logs of previous runs, which can be removed once no partition depends on them.
     pub former_logs: FormerLogs,
-    /// Where logs of former starts end that are whole.
+    /// The ends of the intact logs of previous runs.
     pub former_ends: Vec<LogExtent>,
 }
 
 impl Booted {
-    /// The epoch under which this start leads its partitions: generations rise with every start, durably.
+    /// Returns the epoch under which this run leads its partitions. The generation increases durably with every boot.
     pub fn leader_epoch(&self) -> LeaderEpoch {
         LeaderEpoch(i32::try_from(self.superblock.generation.0).unwrap_or(i32::MAX))
     }
 }
 
-/// What a start found.
+/// The findings of a boot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BootReport {
     /// The directory was new.
     pub is_new: bool,
-    /// Log groups replayed.
+    /// Commit groups replayed.
     pub groups: u64,
-    /// Batches in them, again or not.
+    /// Batches in those groups, including relogged ones.
     pub batches: u64,
-    /// Bytes of them, padding included.
+    /// Bytes of those groups, including padding.
     pub log_bytes: u64,
-    /// Torn tails that were cut, by log.
+    /// Torn tails that were truncated, by log.
     pub cuts: Vec<(LogName, Cut)>,
-    /// Damage to what was durable, by log.
+    /// Corruption of durable data, by log.
     pub rot: Vec<(LogName, Rot)>,
-    /// Headers of groups that one wrong bit would have hidden, by log: nothing is lost.
+    /// Group headers in which a single flipped bit was corrected, by log. No data is lost.
     pub mended: Vec<(LogName, Mended)>,
-    /// Memory was short: it settled while it replayed.
+    /// Whether boot flushed during replay because memory was short.
     pub settled: bool,
-    /// Segments that should be there and are not, by path.
+    /// Paths of missing segments.
     pub segments_missing: Vec<String>,
-    /// The damaged partitions, as people know them.
+    /// Display names of the damaged partitions.
     names: BTreeMap<PartitionId, String>,
 }
 
-/// A log: generation and shard that wrote it.
+/// Identifies a log by the generation and shard that wrote it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogName {
     /// The generation.
@@ -128,7 +128,7 @@ pub struct LogName {
     pub log: u16,
 }
 
-/// What to do about a node that has lost what it cannot do without.
+/// The remedy for a node that has lost essential data.
 const START_ANEW: &str =
     "start the node with an empty data directory if it belongs to a cluster, or on a backup if it runs alone";
 
@@ -137,35 +137,35 @@ const START_ANEW: &str =
 pub enum BootError {
     /// The directory cannot be read or written.
     Directory(DirectoryError),
-    /// Its identity is not what was asked for, or cannot be read.
+    /// The directory's identity differs from the requested one or cannot be read.
     Identity(String),
-    /// A log of it cannot be read to its end.
+    /// A log cannot be read to its end.
     Replay {
         /// The log's generation.
         generation: Generation,
         /// The shard that wrote it.
         log: LogId,
-        /// The first of its files.
+        /// The number of the log's first file.
         first_file: u32,
-        /// Why.
+        /// The cause.
         error: ReplayError,
     },
-    /// Its logs cannot be read.
+    /// The logs cannot be read.
     Log(String),
-    /// A log is of a start that the superblock does not know.
+    /// A log belongs to a generation newer than the superblock's.
     NewerLog {
-        /// One of its files.
+        /// One of the log's files.
         path: String,
-        /// The newest start that the superblock knows.
+        /// The newest generation in the superblock.
         newest: Generation,
     },
     /// The checkpoint cannot be read.
     Checkpoint(CheckpointError),
-    /// There is a file or a directory that the broker has not made.
+    /// A file or directory was not created by the broker.
     Stranger {
-        /// Where.
+        /// Its path.
         path: String,
-        /// What belongs there.
+        /// What was expected at that path.
         expected: &'static str,
     },
     /// The metadata log was damaged: no topic can be trusted.
@@ -174,7 +174,7 @@ pub enum BootError {
     Metadata(UnreadableChange),
     /// A batch of the metadata log cannot be read.
     MetadataBatch(BatchError),
-    /// A segment of the metadata log cannot be read: which, and why.
+    /// A segment of the metadata log cannot be read. Holds its name and the cause.
     MetadataSegment(String),
 }
 
@@ -196,7 +196,7 @@ impl core::fmt::Display for BootError {
             Self::NewerLog { path, newest } => write!(
                 out,
                 "{path} is newer than the superblock (generation {newest}): an old copy of the superblock was \
-                 restored, or its newer slot rotted; restore the whole data directory from one copy"
+                 restored, or its newer slot is corrupt; restore the whole data directory from one copy"
             ),
             Self::Checkpoint(error) => write!(out, "the data directory cannot be used: {error}"),
             Self::Stranger { path, expected } => {
@@ -224,13 +224,13 @@ impl From<DirectoryError> for BootError {
     }
 }
 
-/// Makes a node of what `directory` holds, creating it if it is empty.
+/// Boots a node from `directory`, initializing the directory if it is empty.
 ///
-/// `tell` hears what was found before anything is written down on the strength of it: a start that is cut off may have
-/// settled where a log ends, and the next one has no reason to speak of it again.
+/// `tell` receives the findings before anything based on them is persisted. An interrupted boot may already have fixed where a log ends,
+/// and the next boot would then not report it again.
 ///
 /// # Errors
-/// When the directory is another node's, newer, damaged beyond serving, or fails.
+/// Returns an error if the directory belongs to another node, is from a newer version, is too damaged to serve, or fails.
 pub fn boot(
     directory: &mut dyn Directory,
     options: BootOptions,
@@ -273,18 +273,18 @@ pub fn boot(
     Ok(Booted { superblock, catalog, partitions, damaged, report, former_logs, former_ends })
 }
 
-/// Whose directory it is; none where it is new, or where a start is going to say what is wrong with it.
+/// Returns the directory's superblock, or `None` if the directory is new or has a problem that boot will report.
 pub fn owner(directory: &mut dyn Directory) -> Option<Superblock> {
     identity::find(&identity::read_slots(directory).ok()?).ok()
 }
 
-/// Whether nothing was ever stored in it.
+/// Returns whether nothing was ever stored in the directory.
 pub fn is_new(directory: &mut dyn Directory) -> bool {
     identity::is_new(directory)
 }
 
-/// When each partition was created: the leader epoch, and so the generation, of the change that did. The epochs of a cluster are no
-/// generations of this node: there it may have been in any.
+/// When each partition was created: the leader epoch, and so the generation, of the change that created it. In a cluster, epochs are not
+/// generations of this node, so the partition may date from any generation.
 type CreatedIn = BTreeMap<PartitionId, LeaderEpoch>;
 
 fn read_catalog(
@@ -293,8 +293,8 @@ fn read_catalog(
 ) -> Result<(Catalog, CreatedIn), BootError> {
     /// Changes are small and never compressed.
     const DECOMPRESSED_BYTES_MAX: usize = 1 << 20;
-    // A topic stands in this log before it has any records. Where there are some and no topic ever was, the log has lost it, and
-    // all of them would be removed as those of deleted ones.
+    // A topic is in this log before it has any records. If there are records but no topic ever existed, the log has lost data, and all
+    // records would be removed as belonging to deleted topics.
     let is_blank = metadata.end() == Offset::ZERO && !metadata.is_replicated();
     if metadata.is_damaged() || is_blank && segments::has_any(directory)? {
         return Err(BootError::MetadataDamaged);
@@ -302,7 +302,7 @@ fn read_catalog(
     let mut catalog = Catalog::default();
     let mut created = CreatedIn::new();
     let batches = segments::read_all(directory, metadata)?;
-    // What the copies of a cluster have not agreed on may not have happened: they say so once they talk to each other.
+    // Changes that the cluster's replicas have not committed may be discarded. That is resolved once the replicas communicate.
     let agreed = metadata.committed_for_certain().unwrap_or(metadata.end());
     for (base_offset, batch) in batches.iter().filter(|(base_offset, _)| *base_offset < agreed) {
         let epoch = metadata.epochs().at(*base_offset).unwrap_or_default();
@@ -319,7 +319,7 @@ fn read_catalog(
     Ok((catalog, created))
 }
 
-/// Gives every partition of the catalog that has a copy on this node to its shard. What the logs hold of others was deleted.
+/// Assigns each catalog partition with a replica on this node to its shard. Other partitions in the logs were deleted.
 fn distribute(
     catalog: &Catalog,
     created: &CreatedIn,
@@ -331,16 +331,16 @@ fn distribute(
     let ids = catalog.topics().flat_map(|topic| topic.partition_ids());
     for id in ids.filter(|&id| catalog.has_copy(node, id)) {
         let mut partition = recovered.take(id, created.get(&id).copied().unwrap_or_default());
-        // The only copy gets others as it would while it serves: behind the epochs of its starts.
+        // A sole replica gains other replicas as it would while serving: after the epochs of its own runs.
         let began_alone = matches!(catalog.first_voters(id).0[..], [only] if only.node == node);
         if catalog.is_replicated(id) && !began_alone {
-            // No log says so yet of one that has never voted. Alone, it would take this start for an epoch.
+            // For a replica that has never voted, no log records this yet. Unreplicated, it would use this generation as its epoch.
             partition.replicate();
         }
         partitions[usize::from(placement::owner(id, shards).get())].push(partition);
     }
     if metadata.is_replicated() {
-        // They are of topics whose creation the other copies of the metadata have still to confirm.
+        // These belong to topics whose creation the other metadata replicas have yet to confirm.
         let unconfirmed =
             recovered.partitions.into_values().filter(|partition| !created.contains_key(&partition.id()));
         for partition in unconfirmed {

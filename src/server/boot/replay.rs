@@ -1,4 +1,4 @@
-//! Reads what former starts have logged: which logs there are, and what replaying them gives.
+//! Finds the logs of previous runs and replays them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::{Range, RangeInclusive};
@@ -18,45 +18,45 @@ use ringmain_wire::ids::{Offset, PartitionId};
 use super::directory::{LOST_AND_FOUND, ReadDirectory};
 use super::{BootError, BootReport, LogName};
 
-/// The files of every log, by whether a start needs them.
+/// The files of all logs, split by whether boot needs them.
 pub(super) struct FoundLogs {
-    /// Their numbers, by generation and shard.
+    /// The file numbers of the needed logs, by generation and shard.
     pub(super) needed: BTreeMap<(Generation, LogId), RangeInclusive<u32>>,
-    /// Paths of those that the checkpoint says nobody needs.
+    /// Paths of the files that the checkpoint shows to be unneeded.
     pub(super) unneeded: Vec<String>,
 }
 
-/// What all logs gave.
+/// The result of replaying all logs.
 pub(super) struct Replayed {
     pub(super) recovered: Recovered,
     pub(super) report: BootReport,
     pub(super) logs: Vec<ReplayedLog>,
-    /// Logs that should be there and of which there is no file.
+    /// Logs that should exist but have no file.
     pub(super) missing: Vec<(Generation, LogId)>,
 }
 
-/// What one log gave.
+/// The result of replaying one log.
 pub(super) struct ReplayedLog {
     pub(super) generation: Generation,
     pub(super) log: LogId,
     pub(super) files: RangeInclusive<u32>,
     pub(super) report: ReplayReport,
-    /// Batches in its groups, again or not.
+    /// Batches in the log's commit groups, including relogged ones.
     pub(super) batches: u64,
-    /// Bytes of its groups.
+    /// Bytes of the log's commit groups.
     pub(super) bytes: u64,
-    /// Its newest groups, if no start has noted it yet: a write that never completed may stand in the disk's cache only.
+    /// The newest groups, if no boot has recorded the log yet. A write that never completed may be only in the disk's cache.
     pub(super) past_mark: Vec<GroupPastMark>,
 }
 
-/// A replayed group that no mark says to have been durable.
+/// A replayed commit group that no durable LSN covers.
 pub(super) struct GroupPastMark {
     pub(super) file: u32,
-    /// Where it lies in the file, in bytes.
+    /// The group's byte range in the file.
     pub(super) range: Range<u64>,
 }
 
-/// The files of all logs. Rotten ones that nobody needs are kept for whoever repairs them: they are neither.
+/// Lists the files of all logs. Unneeded corrupt logs are kept for repair and appear in neither list.
 pub(super) fn find_logs(
     directory: &mut dyn ReadDirectory,
     newest: Generation,
@@ -109,7 +109,7 @@ pub(super) fn replay_logs(
         let served_upto = extent.map(|extent| extent.last).filter(|last| *last > Sequence::ZERO);
         let name = LogName { generation: generation.0, log: log.0 };
         let Some(files) = found.get(&(generation, log)) else {
-            // Written by a former start, and gone since.
+            // A previous run wrote this log, and it has since disappeared.
             missing.push((generation, log));
             let rot = Rot {
                 file: 0,
@@ -118,7 +118,7 @@ pub(super) fn replay_logs(
                 last: served_upto.unwrap_or(Sequence(1)),
                 lost: Lost::Groups,
             };
-            // It names nobody, whatever the one before it did.
+            // A missing log names no partition, regardless of the log before it.
             recovery.begin_log(false);
             recovery.handle_rot(&rot, RottenLog { generation, log });
             report.rot.push((name, rot));
@@ -127,7 +127,7 @@ pub(super) fn replay_logs(
         let place = (generation, log);
         let mut replayed = replay_log(directory, before, place, files, served_upto, &mut recovery)?;
         if served_upto.is_some() {
-            // The start that noted it has made them durable.
+            // The boot that recorded the log has made these groups durable.
             replayed.past_mark.clear();
         }
         report.groups += replayed.report.groups;
@@ -141,7 +141,7 @@ pub(super) fn replay_logs(
     Ok(Replayed { recovered: recovery.finish(), report, logs, missing })
 }
 
-/// The logs of the last start once everything rests on them alone: each of its shards has one, however little it says.
+/// Returns the logs of the last run once they are the only ones needed. Each of its shards has one, however short.
 fn sole_logs(before: &Superblock, known: &Checkpoint) -> impl Iterator<Item = (Generation, LogId)> {
     let is_alone = before.generation > Generation(0) && known.oldest_generation == before.generation;
     let shards = if is_alone { before.shards } else { 0 };
@@ -175,7 +175,7 @@ fn replay_log(
         let group = replay.next_group(&mut source).map_err(failed)?;
         let rot = &replay.rot()[rot_told..];
         rot_told = replay.rot().len();
-        // Lost groups lie before this one; lost entries are this one's own.
+        // Lost groups precede this group; lost entries belong to it.
         let (groups, entries): (Vec<_>, Vec<_>) = rot.iter().partition(|rot| rot.lost == Lost::Groups);
         groups.into_iter().for_each(|rot| recovery.handle_rot(rot, RottenLog { generation, log }));
         let Some(group) = &group else {
@@ -184,7 +184,7 @@ fn replay_log(
         if let Some(since) = group.no_metadata_since {
             recovery.handle_no_metadata(since);
         }
-        // A durable mark that covers it may still come, in one of the next few groups.
+        // One of the next few groups may still carry a durable LSN that covers this one.
         newest.push_back((group.sequence, GroupPastMark { file: group.file, range: group.range.clone() }));
         while newest.front().is_some_and(|(sequence, _)| *sequence <= replay.durable_upto()) {
             newest.pop_front();
@@ -205,8 +205,8 @@ fn replay_log(
     let mut report = replay.finish();
     newest.retain(|(sequence, _)| *sequence > report.durable_upto);
     let past_mark = newest.into_iter().map(|(_, group)| group).collect();
-    // Where groups are lost, the newest floor may be among them, and whom they hit has been told. What is left of a log that let
-    // files go has all of the metadata, though: with a vote alone, all topics would seem never to have been.
+    // If groups are lost, the newest truncation point may be among them, and the affected partitions have been reported. But the rest of a
+    // truncated log must hold all of the metadata: with only a vote left, it would look as if no topic had ever existed.
     let may_lack_floor =
         report.rot.iter().any(|rot| rot.lost == Lost::Groups) && (log != LogId::METADATA || has_metadata);
     if i64::from(*files.start()) > floor && !may_lack_floor {
@@ -219,7 +219,7 @@ fn replay_log(
     Ok(ReplayedLog { generation, log, files: files.clone(), report, batches, bytes, past_mark })
 }
 
-/// Whether nothing that stood in the log before this entry is needed to know its partition.
+/// Returns whether this entry makes all earlier log entries of its partition unnecessary.
 fn is_beginning(head: &EntryHead) -> bool {
     match head.kind {
         EntryKind::State
@@ -231,7 +231,7 @@ fn is_beginning(head: &EntryHead) -> bool {
     }
 }
 
-/// Memory that each batch of a group holds: its share of the group, as when it was written.
+/// Returns the memory charged to each batch of a group: an equal fraction of the group, as when it was written.
 fn charge_of(group: &ReplayedGroup) -> usize {
     let batches = group.entries.iter().filter(|(head, _)| head.kind.is_batch()).count();
     let bytes: usize = group.entries.iter().map(|(_, bytes)| bytes.len()).sum();

@@ -1,5 +1,5 @@
-//! Segments at a start: reads them, looks whether they are there, removes what nobody names, and settles into them when
-//! replay needs memory.
+//! Handles segments during boot: reads them, checks that they exist, removes unreferenced files, and flushes to segments when replay needs
+//! memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,14 +21,14 @@ use tracing::warn;
 use super::BootError;
 use super::directory::{Directory, DirectoryError, ReadDirectory};
 
-/// The operating system's numbers for a full disk and for a quota that is used up (`ENOSPC`, `EDQUOT`).
+/// Error numbers for a full disk and an exhausted quota (`ENOSPC`, `EDQUOT`).
 const NO_ROOM: [i32; 2] = [28, 122];
-/// The same for want of descriptors or memory (`ENOMEM`, `ENFILE`, `EMFILE`).
+/// Error numbers for a shortage of memory or descriptors (`ENOMEM`, `ENFILE`, `EMFILE`).
 const SHORTAGES: [i32; 3] = [12, 23, 24];
-/// Batches settled at a time.
+/// Maximum number of batches flushed at a time.
 const RUN_BATCHES_MAX: usize = 65_536;
 
-/// Every batch of a partition, from its segments and its tail, with their base offsets.
+/// Returns every batch of a partition, from its segments and its tail, with its base offset.
 pub(super) fn read_all(
     directory: &mut dyn ReadDirectory,
     partition: &Partition,
@@ -63,8 +63,8 @@ pub(super) fn read_all(
     Ok(batches)
 }
 
-/// Marks partitions as incomplete whose segments are not all there, and names those. A directory that cannot be listed holds
-/// none: what is in the way is told by [`sweep`].
+/// Marks partitions with missing segments as incomplete and returns the missing paths. A directory that cannot be listed counts as empty;
+/// [`sweep`] reports the cause.
 pub(super) fn check<'a>(
     directory: &mut dyn ReadDirectory,
     partitions: impl Iterator<Item = &'a mut Partition>,
@@ -90,10 +90,9 @@ pub(super) fn check<'a>(
     Ok(missing)
 }
 
-/// Removes partitions that are no longer there, and files of the others that none of their segments names: a crash came
-/// before they were, or before they were removed. A damaged partition keeps what batches such files hold for whoever repairs
-/// it, out of the way of the segments to come, and notes them. What is not the broker's, or cannot be touched, is told and
-/// stays: it concerns no other partition.
+/// Removes deleted partitions and unreferenced segment files, which a crash left before they were referenced or removed. A damaged
+/// partition keeps the batches in such files for repair, under names that future segments do not use, and records them. Foreign or
+/// inaccessible files are logged and left alone, since they affect no other partition.
 pub(super) fn sweep<'a>(
     directory: &mut dyn Directory,
     partitions: impl Iterator<Item = &'a mut Partition>,
@@ -116,7 +115,8 @@ pub(super) fn sweep<'a>(
             living => {
                 let mut is_empty = left.iter().all(|left| left.partition != Some(id));
                 for file in &files {
-                    // Shared ones may be tens of thousands. None is ever written to, and one that comes back goes with the next start.
+                    // There may be tens of thousands of linked segments. They are never written, and the next boot removes any that
+                    // reappear.
                     let remove =
                         if file.segment.is_shared { Directory::remove_deferred } else { Directory::remove };
                     is_empty &= is_done(remove(directory, &file.path))?;
@@ -130,12 +130,12 @@ pub(super) fn sweep<'a>(
     Ok(())
 }
 
-/// Whether this is one of the partition's segments.
+/// Returns whether `segment` is one of the partition's segments.
 pub(super) fn names(partition: &Partition, segment: SegmentName) -> bool {
     partition.segments().based(segment.base).is_some_and(|extent| extent.name() == segment)
 }
 
-/// Whether something was done to a partition's file, which may be none, or closed to the broker: that is told.
+/// Returns whether an operation on a partition's file succeeded. A path that is not a file or is inaccessible is only logged.
 fn is_done(done: Result<(), DirectoryError>) -> Result<bool, DirectoryError> {
     match done {
         Err(error) if FileError::Failed(error.errno).is_about_path() => {
@@ -146,13 +146,13 @@ fn is_done(done: Result<(), DirectoryError>) -> Result<bool, DirectoryError> {
     }
 }
 
-/// Whether the process has no descriptor or no memory left, which says nothing of what is there.
+/// Returns whether the process ran out of descriptors or memory, which says nothing about the file.
 fn is_shortage(error: &DirectoryError) -> bool {
     SHORTAGES.contains(&error.errno)
 }
 
-/// Gives files of batches names that no segment has; gives the names of all that lie aside. What was put aside first stays:
-/// a file that has come in its old place since was settled from what the log still holds.
+/// Renames data files to names that no segment uses, and returns all segments set aside. A file that was set aside earlier is kept: a newer
+/// file under its old name was flushed from data that the log still holds.
 fn put_aside(
     directory: &mut dyn Directory,
     id: PartitionId,
@@ -172,7 +172,7 @@ fn put_aside(
     Ok(batches.map(|file| file.segment).collect())
 }
 
-/// What lies in a partition's directory and is no segment of the partition.
+/// The files in a partition's directory that are not segments of the partition.
 pub(super) struct Unnamed {
     pub(super) partition: PartitionId,
     /// The directory.
@@ -180,35 +180,35 @@ pub(super) struct Unnamed {
     pub(super) files: Vec<UnnamedFile>,
 }
 
-/// A file that nobody names.
+/// An unreferenced file.
 pub(super) struct UnnamedFile {
     pub(super) segment: SegmentName,
     pub(super) part: SegmentPart,
     pub(super) path: String,
 }
 
-/// What was found where partitions lie.
+/// The result of scanning the partition directories.
 #[derive(Default)]
 pub(super) struct Found {
     pub(super) unnamed: Vec<Unnamed>,
     pub(super) left: Vec<Left>,
 }
 
-/// Something that is not the broker's, or that it cannot look into.
+/// A path that is foreign or inaccessible to the broker.
 pub(super) struct Left {
-    /// The partition in whose directory it lies, or whose directory it is.
+    /// The partition whose directory contains or is this path.
     pub(super) partition: Option<PartitionId>,
     pub(super) path: String,
     pub(super) why: String,
 }
 
-/// Whether there is a segment of any partition, whoever names it.
+/// Returns whether any partition has a segment file, referenced or not.
 pub(super) fn has_any(directory: &mut dyn ReadDirectory) -> Result<bool, BootError> {
     let found = find_unnamed(directory, &|_, _| false)?;
     Ok(found.unnamed.iter().any(|unnamed| !unnamed.files.is_empty()))
 }
 
-/// All directories of partitions, each with the files in it that nobody names; `is_named` says whether somebody does.
+/// Returns all partition directories, each with the files that are unreferenced according to `is_named`.
 pub(super) fn find_unnamed(
     directory: &mut dyn ReadDirectory,
     is_named: &dyn Fn(PartitionId, SegmentName) -> bool,
@@ -246,8 +246,8 @@ pub(super) fn find_unnamed(
     Ok(found)
 }
 
-/// Settles the largest tails if what replay found takes more memory than there is for it. Says whether it did. Only once
-/// all is replayed: before, a state may still come that names files of its own. A disk without room leaves it in memory.
+/// Flushes the largest tails if the replayed data exceeds its memory budget, and returns whether it did. Must run after all replay, because
+/// a later state entry may reference files of its own. If the disk is full, the data stays in memory.
 pub(super) fn relieve(
     directory: &mut dyn Directory,
     recovered: &mut Recovered,
@@ -264,7 +264,7 @@ pub(super) fn relieve(
     by_size.sort_by_key(|partition| core::cmp::Reverse(partition.tail().charged_bytes()));
     for partition in by_size {
         loop {
-            // Of a copy only what is committed: a leader may have it cut the rest.
+            // Flush only a replica's committed records: a leader may have it truncate the rest.
             let agreed = partition.committed_for_certain().unwrap_or(partition.end());
             let batches = partition.unsettled().take_while(|batch| batch.next_offset <= agreed);
             let batches: Vec<TailBatch> = batches.take(RUN_BATCHES_MAX).cloned().collect();
@@ -276,7 +276,7 @@ pub(super) fn relieve(
             match perform(directory, job) {
                 Ok(Settled { extent, .. }) => partition.settled_by_replay(extent),
                 Err(error) if NO_ROOM.contains(&error.errno) => return Ok(true),
-                // It stays in memory, and its shard deals with what is in the way.
+                // The tail stays in memory, and its shard handles the obstacle later.
                 Err(error) if FileError::Failed(error.errno).is_about_path() => break,
                 Err(error) => return Err(error.into()),
             }
@@ -286,7 +286,7 @@ pub(super) fn relieve(
     Ok(true)
 }
 
-/// Carries a job's operations out, one after the other.
+/// Executes a job's operations in sequence.
 fn perform(directory: &mut dyn Directory, mut job: SettleJob) -> Result<Settled, DirectoryError> {
     let path = job.path();
     while let Some(operation) = job.poll(usize::MAX) {

@@ -1,4 +1,4 @@
-//! A broker beside what else a process does, on threads of its own.
+//! Runs a broker embedded in another process, on its own threads.
 
 use std::io;
 use std::net::SocketAddr;
@@ -12,7 +12,7 @@ use super::ports::Addresses;
 use super::stop::{StopRequest, StopRequests};
 use super::{Driver, ServeError, ServeOptions, Setup, logins, run};
 
-/// A broker that serves. Dropped, it is stopped and waited for.
+/// A running embedded broker. Dropping it stops the broker and waits for it.
 #[derive(Debug)]
 pub struct Beside {
     addresses: Addresses,
@@ -20,15 +20,15 @@ pub struct Beside {
     stop: UnboundedSender<StopRequest>,
     /// For a gateway without a port.
     pub voucher: ringmain_access::vouching::Voucher,
-    /// None once it has been waited for.
+    /// `None` once the thread has been joined.
     thread: Option<JoinHandle<Result<(), ServeError>>>,
 }
 
 impl Beside {
-    /// Starts a broker, and waits until it serves.
+    /// Starts a broker and waits until it serves.
     ///
     /// # Errors
-    /// When it cannot start; each says what to do about it.
+    /// Returns an error, including a remedy, if the broker cannot start.
     pub fn start(options: ServeOptions) -> Result<Self, ServeError> {
         Self::start_setup(Setup::new(options))
     }
@@ -44,7 +44,7 @@ impl Beside {
                 &voucher,
                 || Ok(StopRequests::Channel(requests)),
                 |addresses, driver| {
-                    // The other end waits for it.
+                    // The receiver is waiting for this.
                     let _ = sender.send((addresses, driver.driver));
                 },
             )
@@ -63,64 +63,64 @@ impl Beside {
         }
     }
 
-    /// Where native clients connect.
+    /// Returns the address for native clients.
     #[must_use]
     pub fn native(&self) -> SocketAddr {
         self.addresses.native
     }
 
-    /// Its number, which a cluster may have given it.
+    /// Returns the node id, which a cluster may have assigned.
     #[must_use]
     pub fn node(&self) -> ringmain_wire::ids::NodeId {
         self.addresses.node
     }
 
-    /// Where other nodes connect; none where it listens for none.
+    /// Returns the address for other nodes, or `None` if the broker does not listen for them.
     #[must_use]
     pub fn rpc(&self) -> Option<SocketAddr> {
         self.addresses.rpc
     }
 
-    /// Where HTTP is served, if it is.
+    /// Returns the HTTP address, if HTTP is served.
     #[must_use]
     pub fn http(&self) -> Option<SocketAddr> {
         self.addresses.http
     }
 
-    /// Where Kafka clients connect; none where they are not served.
+    /// Returns the address for Kafka clients, if they are served.
     #[must_use]
     pub fn kafka(&self) -> Option<SocketAddr> {
         self.addresses.kafka
     }
 
-    /// Where those connect that encrypt; none where they are not served.
+    /// Returns the address for Kafka clients that use TLS, if they are served.
     #[must_use]
     pub fn kafka_tls(&self) -> Option<SocketAddr> {
         self.addresses.kafka_tls
     }
 
-    /// What it runs on.
+    /// Returns the IO driver in use.
     #[must_use]
     pub fn driver(&self) -> Driver {
         self.driver
     }
 
-    /// Whether it has ended by itself; [`stop`](Self::stop) says why.
+    /// Returns whether the broker has exited on its own; [`stop`](Self::stop) returns why.
     #[must_use]
     pub fn has_ended(&self) -> bool {
         self.thread.as_ref().is_none_or(JoinHandle::is_finished)
     }
 
-    /// Stops it in order.
+    /// Stops the broker gracefully.
     ///
     /// # Errors
-    /// Why it had ended, or could not do so in order.
+    /// Returns why the broker had exited, or why it could not stop gracefully.
     pub fn stop(mut self) -> Result<(), ServeError> {
         self.end().map_or(Ok(()), |outcome| outcome.unwrap_or_else(|panic| resume_unwind(panic)))
     }
 
     fn end(&mut self) -> Option<std::thread::Result<Result<(), ServeError>>> {
-        // One that has ended hears nothing any more.
+        // The send fails if the broker has already exited.
         let _ = self.stop.send(StopRequest::Terminate);
         self.thread.take().map(JoinHandle::join)
     }
@@ -128,7 +128,7 @@ impl Beside {
 
 impl Drop for Beside {
     fn drop(&mut self) {
-        // There is nobody to tell.
+        // There is no caller to return an error to.
         let _ = self.end();
     }
 }

@@ -1,11 +1,11 @@
-//! Which core each shard is bound to.
+//! Chooses the core that each shard is pinned to.
 
 use std::thread::available_parallelism;
 
 use ringmain_shard::ring::allowed_cores;
 use tracing::info;
 
-/// The core of each shard, in their order; `None` leaves it to the scheduler, as all do that are not to be `bound`.
+/// Returns the core of each shard, in shard order. `None` leaves a shard to the scheduler, as for all shards unless `bound` is set.
 pub(super) fn of_shards(shards: u16, bound: bool) -> Vec<Option<usize>> {
     if !bound {
         return vec![None; usize::from(shards)];
@@ -21,8 +21,8 @@ pub(super) fn of_shards(shards: u16, bound: bool) -> Vec<Option<usize>> {
     share_out(&allowed, granted, shards)
 }
 
-/// Of the cores `allowed`, time for so many is `granted`. Where that is less, others use them as well: processes that all bind
-/// themselves to the first ones would crowd there while the rest stands idle.
+/// Assigns the `allowed` cores to shards; the CPU quota is `granted` cores. With a smaller quota, other processes share these cores, so no
+/// shard is pinned: all processes would crowd onto the first cores while the rest are idle.
 fn share_out(allowed: &[usize], granted: usize, shards: u16) -> Vec<Option<usize>> {
     let is_bound = granted >= allowed.len() && allowed.len() >= usize::from(shards);
     (0..usize::from(shards)).map(|shard| allowed.get(shard).copied().filter(|_| is_bound)).collect()

@@ -1,33 +1,33 @@
-//! How many files and connections the process may have open, and how the shards share that.
+//! Divides the process's file descriptor limit among the shards.
 
 use ringmain_shard::ring::CONNECTIONS_MAX;
 use ringmain_shard::store::SEGMENT_FILES_MAX;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing::{debug, info, warn};
 
-/// What a shard has open beside segments that are read and connections: its log, segments being written, index files,
-/// directories, rings, sockets that listen, and the executor beside its loop.
+/// Descriptors that a shard needs besides connections and segments being read: its log, segments being written, index files, directories,
+/// rings, listening sockets, and the executor beside its event loop.
 const FILES_OF_SHARD: u64 = 64;
-/// What the process has open beside its shards.
+/// Descriptors that the process needs besides its shards.
 const FILES_OF_PROCESS: u64 = 64;
-/// What a shard keeps for its connections with another node: as many as that may have shards, there and back.
+/// Descriptors that a shard reserves for each other node: an inbound and an outbound connection for each shard that node may have.
 const CONNECTIONS_PER_PEER: u64 = 2 * 64;
-/// Clients are served even where the limit leaves no room for them: what finds no descriptor waits.
+/// Minimum number of client connections, even if the limit leaves none. Operations that find no descriptor wait.
 const CONNECTIONS_MIN: u64 = 16;
-/// So are readers of segments.
+/// Minimum number of segments open for readers, even if the limit leaves none.
 const SEGMENT_FILES_MIN: u64 = 4;
-/// A shard that can take fewer is worth a word.
+/// A warning is logged if a shard can accept fewer connections.
 const CONNECTIONS_EXPECTED: usize = 1_000;
 
-/// What each shard may have open beside its log.
+/// Each shard's budget of descriptors, besides its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct FileShare {
     pub(super) connections_max: usize,
-    /// Segments that it keeps open for those who read them.
+    /// Maximum number of segments kept open for readers.
     pub(super) segment_files_max: usize,
 }
 
-/// Raises the limit of open files as far as the process may, and says what it is then; `u64::MAX` where there is none.
+/// Raises the open file limit as far as allowed and returns it, or `u64::MAX` if there is no limit.
 pub fn raise_limit() -> u64 {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     if current == maximum {
@@ -49,15 +49,15 @@ fn limit(files: Option<u64>) -> u64 {
     files.unwrap_or(u64::MAX)
 }
 
-/// HTTP connections at once: those that the files of the process leave room for, each with a connection to a shard.
+/// Returns the maximum number of concurrent HTTP connections that the file limit allows. Each also needs a connection to a shard.
 pub(super) fn http_connections_max() -> usize {
     let limit = limit(getrlimit(Resource::Nofile).current);
     usize::try_from(limit / 16).unwrap_or(usize::MAX).clamp(16, 1024)
 }
 
 impl FileShare {
-    /// Of a process that may have `limit` files open, and has `peers` other nodes to talk to. Where files are few, connections come
-    /// before segments: those can be closed and opened again.
+    /// Computes the budget for a process with `limit` open files and `peers` other nodes. If descriptors are scarce, connections take
+    /// priority over segments, which can be closed and reopened.
     pub(super) fn of(limit: u64, shards: u16, peers: usize) -> Self {
         let share = limit.saturating_sub(FILES_OF_PROCESS) / u64::from(shards.max(1));
         let free = share.saturating_sub(FILES_OF_SHARD + CONNECTIONS_PER_PEER * peers as u64);
@@ -71,7 +71,7 @@ impl FileShare {
         }
     }
 
-    /// Tells people who may want to raise the limit.
+    /// Warns if the open file limit is low.
     pub(super) fn tell_if_low(self, limit: u64) {
         let Self { connections_max, segment_files_max } = self;
         if connections_max < CONNECTIONS_EXPECTED {

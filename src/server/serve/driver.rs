@@ -1,4 +1,4 @@
-//! What carries out the IO of the shards: io_uring where it can be had, else epoll and threads.
+//! Chooses the IO driver of the shards: io_uring if available, otherwise epoll and threads.
 
 use ringmain_shard::ring::{Driver, RingError, check_io_uring};
 use ringmain_wire::peer::RunsOn;
@@ -9,15 +9,15 @@ use tracing::{info, warn};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Choice {
     pub(super) driver: Driver,
-    /// Why it is not io_uring, and what would allow that.
+    /// Why io_uring is not used, and what would enable it.
     pub(super) reason: Option<String>,
 }
 
 impl Choice {
-    /// The driver that was asked for; io_uring if every shard can have it where nobody asked.
+    /// Returns the requested driver. By default this is io_uring, if it is available to every shard.
     ///
     /// # Errors
-    /// Why io_uring cannot be had where it is the only one wanted, or why neither can.
+    /// Returns an error if io_uring is required but unavailable, or if neither driver is available.
     pub(super) fn make(asked: Option<Driver>, shards: u16) -> Result<Self, RingError> {
         Self::among(asked, || check_io_uring(shards))
     }
@@ -38,7 +38,7 @@ impl Choice {
         Ok(Self { driver, reason })
     }
 
-    /// Says it in the log; as a warning where nobody asked for it and it costs something.
+    /// Logs the choice, as a warning if the slower driver is used without being requested.
     pub(super) fn tell(&self, asked: Option<Driver>) {
         match &self.reason {
             None => info!("running on io_uring"),
@@ -47,13 +47,13 @@ impl Choice {
         }
     }
 
-    /// The same for the other nodes, and for whoever looks at the cluster.
+    /// Describes the choice for other nodes and for cluster status.
     pub(super) fn runs_on(&self) -> RunsOn {
         RunsOn { driver: self.driver.to_string(), reason: self.reason.clone().unwrap_or_default() }
     }
 }
 
-/// Whether epoll would be refused as well.
+/// Returns whether descriptors ran out, in which case epoll would fail too.
 fn is_out_of_descriptors(error: &RingError) -> bool {
     let out = [Errno::MFILE, Errno::NFILE].map(Errno::raw_os_error);
     matches!(error, RingError::Call { errno, .. } if out.contains(errno))

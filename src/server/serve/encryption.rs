@@ -1,4 +1,4 @@
-//! How the shards of a node encrypt, by its settings.
+//! Builds the shards' TLS configuration from the node's settings.
 
 use std::sync::Arc;
 
@@ -6,12 +6,12 @@ use ringmain_access::login::Demand;
 use ringmain_shard::tls::{NodesConfig, TlsConfig, TlsCounters};
 use ringmain_tls::Tls;
 
-/// For all of its shards, which count together.
+/// Returns the configuration for all shards of the node, which share its counters.
 pub(super) fn of(tls: &Tls, logins: Demand) -> TlsConfig {
     let nodes = tls.nodes().map(|nodes| NodesConfig {
         server: Arc::clone(&nodes.server),
         client: Arc::clone(&nodes.client),
-        // While a cluster goes from plain to secure, some nodes know no TLS yet.
+        // While a cluster migrates from plaintext to TLS, some nodes do not support TLS yet.
         or_plainly: !tls.is_required(),
     });
     let clients = if logins == Demand::Off { tls.server() } else { tls.server_with_logins() };

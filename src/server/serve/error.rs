@@ -1,4 +1,4 @@
-//! Why a broker cannot start or go on, and what to do about it.
+//! The errors that keep a broker from starting or running, and their remedies.
 
 use std::io;
 use std::net::SocketAddr;
@@ -12,52 +12,52 @@ use crate::boot::BootError;
 use crate::boot::directory::DirectoryError;
 use crate::boot::disk::LockError;
 
-/// Why a broker cannot start or go on.
+/// Why a broker cannot start or continue.
 #[derive(Debug)]
 pub enum ServeError {
-    /// Another broker has the data directory.
+    /// Another broker has locked the data directory.
     Locked {
         /// The directory.
         path: PathBuf,
-        /// What that broker said of itself.
+        /// That broker's description, from the lock file.
         holder: String,
     },
-    /// The data directory holds something else.
+    /// The data directory holds something other than a broker's data.
     Foreign {
         /// The directory.
         path: PathBuf,
-        /// One of the names in it.
+        /// One of the unexpected names in it.
         stranger: String,
     },
-    /// The data directory cannot be made or locked.
+    /// The data directory cannot be created or locked.
     Lock(DirectoryError),
     /// The data directory cannot be written.
     DataDirectory {
         /// The directory.
         path: PathBuf,
-        /// What the operating system said.
+        /// The operating system's error.
         error: io::Error,
     },
-    /// What it holds cannot be served.
+    /// The contents of the data directory cannot be served.
     Boot(BootError),
-    /// A port cannot be had.
+    /// A port cannot be bound.
     Bind {
-        /// Where.
+        /// The address.
         address: SocketAddr,
-        /// What the operating system said.
+        /// The operating system's error.
         error: io::Error,
     },
-    /// The ring cannot be had.
+    /// The event loop cannot be set up.
     Ring(RingError),
-    /// Threads, signals or descriptors cannot be had, or files for TLS cannot be used.
+    /// Threads, signal handlers or descriptors are unavailable, or the TLS files cannot be used.
     Runtime(io::Error),
     /// Storage failed while serving.
     Storage(String),
-    /// A shard met a bug.
+    /// A shard panicked.
     ShardPanicked(usize),
-    /// It was interrupted twice.
+    /// The broker was interrupted twice.
     Interrupted,
-    /// It did not stop in time.
+    /// The broker did not stop in time.
     StopTookTooLong,
 }
 
@@ -74,35 +74,35 @@ impl ServeError {
         Self::Bind { address, error }
     }
 
-    /// The same for a port that another flag than `--native` says.
+    /// Creates a bind error for a port that is set by a flag other than `--native`.
     pub(super) fn bind_for(flag: &'static str, address: SocketAddr, error: io::Error) -> Self {
         let error = io::Error::new(error.kind(), PortError { flag, error });
         Self::Bind { address, error }
     }
 
-    /// Files for TLS cannot be used. Programs of before know no variant of its own.
+    /// Creates an error for unusable TLS files. It has no variant of its own, because existing programs would not know it.
     pub(super) fn tls(error: TlsError) -> Self {
         Self::Runtime(io::Error::new(io::ErrorKind::InvalidInput, error))
     }
 
-    /// Whether a shard only ended because another one did.
+    /// Returns whether a shard stopped only because another shard did.
     pub(super) fn is_because_of_another_shard(&self) -> bool {
         matches!(self, Self::Ring(RingError::PeerFailed))
     }
 
-    /// Whether this host has no io_uring for it, as opposed to a call that fails.
+    /// Returns whether io_uring is unavailable on this host, as opposed to a single call failing.
     pub fn is_without_uring(&self) -> bool {
         use RingError::{Disabled, Filtered, Forbidden, MemoryLimit, Missing, Unsupported};
         let Self::Ring(error) = self else { return false };
         matches!(error, Missing | Disabled { .. } | Filtered | Forbidden | MemoryLimit | Unsupported { .. })
     }
 
-    /// The process's exit code.
+    /// Returns the process's exit code.
     pub fn exit_code(&self) -> u8 {
         if matches!(self, Self::Interrupted) { 130 } else { 1 }
     }
 
-    /// What to do about it.
+    /// Returns the remedy, if there is one.
     pub fn hint(&self) -> Option<&'static str> {
         match self {
             _ if self.is_out_of_descriptors() => Some("raise the limit of open files: ulimit -n 65536"),
@@ -123,7 +123,7 @@ impl ServeError {
                     (Some("--kafka"), _) => {
                         "stop the program that has the port, or use --kafka with another address of this host"
                     }
-                    // A node whose id nobody has set is node 1, and takes the port that --peers has for that one.
+                    // A node without a configured id is node 1, and takes that node's port from --peers.
                     (Some(_), true) => {
                         "if another node of this host has the port, give each its own --node-id; otherwise stop the program that \
                          has it, or use --rpc with another one, and --peers too"
@@ -152,13 +152,13 @@ impl ServeError {
 impl ServeError {
     fn is_out_of_descriptors(&self) -> bool {
         match self {
-            // The ring's own words, from which the number is all that is left.
+            // The event loop's message is the only place that still has the error number.
             Self::Storage(message) => message.ends_with("operating system error 24"),
             _ => self.errno() == Some(Errno::MFILE.raw_os_error()),
         }
     }
 
-    /// The operating system's number for it, where it said one.
+    /// Returns the operating system's error number, if there is one.
     fn errno(&self) -> Option<i32> {
         match self {
             Self::Lock(error) | Self::Boot(BootError::Directory(error)) => Some(error.errno),
@@ -170,10 +170,10 @@ impl ServeError {
     }
 }
 
-/// Why a port cannot be had that another flag than `--native` says.
+/// A bind error for a port that is set by a flag other than `--native`.
 #[derive(Debug)]
 struct PortError {
-    /// The flag that says which it is.
+    /// The flag that sets the port.
     flag: &'static str,
     error: io::Error,
 }
@@ -190,7 +190,7 @@ fn is_about_tls(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|error| error.is::<TlsError>())
 }
 
-/// What is known of such a port.
+/// Returns the `PortError` inside `error`, if there is one.
 fn port_error(error: &io::Error) -> Option<&PortError> {
     error.get_ref()?.downcast_ref()
 }

@@ -1,4 +1,4 @@
-//! What the filesystem below the data directory can promise, and what is made of it before anything lies there.
+//! Checks the guarantees of the data directory's filesystem, and prepares a new directory for it.
 
 use std::fs::{self, File};
 use std::io;
@@ -12,23 +12,23 @@ use tracing::{info, warn};
 use super::host_memory::TMPFS;
 use crate::boot::disk::LOCK;
 
-/// What `statfs` calls btrfs.
+/// The `statfs` magic number of btrfs.
 pub(super) const BTRFS: i64 = 0x9123_683e;
-/// The same of xfs.
+/// The `statfs` magic number of xfs.
 pub(super) const XFS: i64 = 0x5846_5342;
 
-/// The same of overlayfs, which containers have for what is in no volume.
+/// The `statfs` magic number of overlayfs, which containers use for everything outside volumes.
 const OVERLAY: i64 = 0x794c_7630;
 
-/// Mount options with which a sync is over before anything is on the disk: of overlayfs, by its two names, and of ext4 and btrfs.
+/// Mount options with which a sync returns before the data is on disk: the two spellings for overlayfs, and the option of ext4 and btrfs.
 const UNSYNCED: &[&str] = &["volatile", "fsync=volatile", "nobarrier"];
 
-/// Filesystems that write elsewhere what is written over, by what `statfs` calls them (`linux/magic.h`, and their own
-/// sources): once a disk is full even that needs room which nobody has.
+/// Copy-on-write filesystems, by `statfs` magic number (from `linux/magic.h` and their own sources). On these, even overwriting needs free
+/// space, so it fails on a full disk.
 const COPY_ON_WRITE: &[(i64, &str)] = &[(BTRFS, "btrfs"), (0x2fc1_2fc1, "ZFS"), (0xca45_1a4e, "bcachefs")];
 
-/// Lets the files of a data directory that is still empty be written in place, where the filesystem copies on write and can be
-/// told not to. Whatever comes of it, [`warn_of`] looks at how it is.
+/// Disables copy-on-write for a data directory that is still empty, if the filesystem allows it. The result is ignored: [`warn_of`] checks
+/// the actual state.
 pub(super) fn prepare(data_dir: &Path) {
     if copies_on_write(data_dir).is_some() && is_empty(data_dir).unwrap_or(false) {
         let written_in_place = |directory: File| {
@@ -39,7 +39,7 @@ pub(super) fn prepare(data_dir: &Path) {
     }
 }
 
-/// Tells people what they cannot rely on there.
+/// Warns about the guarantees that the filesystem does not provide.
 pub(super) fn warn_of(data_dir: &Path, direct_io: bool) {
     let shown = data_dir.display();
     if statfs(data_dir).is_ok_and(|found| found.f_type == TMPFS) {
@@ -71,7 +71,7 @@ pub(super) fn warn_of(data_dir: &Path, direct_io: bool) {
     }
 }
 
-/// Which filesystem copies what is written over in the log, if it does.
+/// Returns the filesystem's name if overwrites of the log are copy-on-write.
 fn copies_on_write(data_dir: &Path) -> Option<&'static str> {
     let log: PathBuf = data_dir.join(LOG_DIRECTORY);
     let directory = if log.exists() { &log } else { data_dir };
@@ -82,7 +82,7 @@ fn copies_on_write(data_dir: &Path) -> Option<&'static str> {
     (!is_exempt).then_some(name)
 }
 
-/// Whether nothing but the lock is in it.
+/// Returns whether the directory holds nothing but the lock file.
 fn is_empty(data_dir: &Path) -> io::Result<bool> {
     let mut names = fs::read_dir(data_dir)?;
     names.try_fold(true, |empty, entry| Ok(empty && entry?.file_name() == LOCK))

@@ -1,11 +1,11 @@
-//! Says in the log what a start has found in the data directory.
+//! Logs what boot found in the data directory.
 
 use ringmain_wire::plural::{agreeing, counted};
 use tracing::{info, warn};
 
 use crate::boot::BootReport;
 
-/// Groups of a log that a broker may be writing when it ends: the most that `storage.groups_in_flight` takes.
+/// The most commit groups of a log that can be in flight when a broker exits: the maximum of `storage.groups_in_flight`.
 const GROUPS_IN_FLIGHT_MAX: u32 = 64;
 
 pub(super) fn tell(report: &BootReport) {
@@ -27,7 +27,7 @@ pub(super) fn tell(report: &BootReport) {
         }
         let groups = cut.groups_complete + cut.groups_damaged;
         if groups <= GROUPS_IN_FLIGHT_MAX {
-            // Of what is written at the same time nothing is acknowledged before all in front of it is there.
+            // A group in flight is not acknowledged until all groups before it are durable.
             info!(
                 generation = log.generation,
                 shard = log.log,

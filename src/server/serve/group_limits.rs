@@ -1,4 +1,4 @@
-//! How many groups of a shard's log are written at the same time, and how large they grow.
+//! Limits on the concurrency and size of the commit groups of a shard's log.
 
 use std::fs;
 use std::io;
@@ -9,19 +9,18 @@ use ringmain_tuning::live;
 use ringmain_wal::commit::GroupCommitConfig;
 use tracing::{info, warn};
 
-/// What whoever starts the broker says of the groups of its logs. `None`: as the disk was measured to like, else the
-/// defaults.
+/// The configured limits on commit groups. `None` uses the values measured for the disk, or else the defaults.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GroupLimits {
-    /// Groups of each shard that are written at the same time.
+    /// Commit groups that each shard writes concurrently.
     pub in_flight: Option<usize>,
-    /// Bytes after which a group takes no further entry, in whole blocks.
+    /// The size in bytes at which a commit group accepts no more entries, in whole blocks.
     pub bytes_max: Option<usize>,
 }
 
 impl GroupLimits {
-    /// Fills in what nobody said from what is kept in the data directory at `root`. A file that says nothing about this
-    /// disk is told of once.
+    /// Fills in unset limits from the measurements stored in the data directory at `root`. Warns once if the file does not apply to this
+    /// disk.
     pub(super) fn or_advised(self, root: &Path) -> Self {
         if self.in_flight.is_some() && self.bytes_max.is_some() {
             return self;
@@ -55,7 +54,7 @@ impl GroupLimits {
         }
     }
 
-    /// The same limits for a log.
+    /// Applies these limits to a log's configuration.
     pub(super) fn apply(self, config: GroupCommitConfig) -> GroupCommitConfig {
         GroupCommitConfig {
             groups_in_flight_max: self.in_flight.unwrap_or(config.groups_in_flight_max),

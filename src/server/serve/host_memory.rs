@@ -1,26 +1,26 @@
-//! How much memory a node may use for records.
+//! Determines how much memory a node may use for records.
 
 use std::fs;
 use std::path::Path;
 
 use tracing::warn;
 
-/// What `statfs` calls a filesystem in memory (`linux/magic.h`).
+/// The `statfs` magic number of tmpfs (`linux/magic.h`).
 pub(super) const TMPFS: i64 = 0x0102_1994;
 
-/// Where there is no telling: what a small host has to spare.
+/// The budget if free memory is unknown: what a small host can spare.
 const FALLBACK_BYTES: usize = 128 << 20;
 
-/// The least that a shard gets: a few of the largest batches have to fit.
+/// The minimum budget of a shard, which must hold a few of the largest batches.
 pub const SHARD_BYTES_MIN: usize = 32 << 20;
 
-/// So much means that there is no limit: version 1 has no other word for that.
+/// A limit this high means no limit. Cgroup v1 has no other way to express that.
 const UNLIMITED_BYTES: usize = 1 << 60;
 
-/// Where control groups are.
+/// The mount point of cgroups.
 const CONTROL_GROUPS: &str = "/sys/fs/cgroup";
 
-/// What the two versions of control groups call what this is about; the names of `memory.stat` are those for a group and all below.
+/// The file and counter names of one cgroup version. The `memory.stat` counters are those that include all descendants.
 struct Version {
     limits: &'static [&'static str],
     used: &'static str,
@@ -34,26 +34,26 @@ const V1: Version = Version {
 };
 
 const V2: Version = Version {
-    // Beyond `high` a group is not killed, but held up.
+    // Above `high`, a cgroup is throttled rather than killed.
     limits: &["memory.max", "memory.high"],
     used: "memory.current",
     files: ["active_file", "inactive_file"],
 };
 
-/// What the host and the control groups have to spare, if there is telling.
+/// Returns the memory available within the host and its cgroups, if it is known.
 fn free_bytes() -> Option<usize> {
     let free = fs::read_to_string("/proc/meminfo").ok().and_then(|text| available_bytes(&text));
     let own_groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     free.into_iter().chain(free_in_groups(Path::new(CONTROL_GROUPS), &own_groups)).min()
 }
 
-/// Shards that have enough in a quarter of that; one at least.
+/// Returns how many shards fit in a quarter of the free memory, at least one.
 pub fn shards_with_room() -> u16 {
     let shards = free_bytes().map_or(FALLBACK_BYTES, |bytes| bytes / 4) / SHARD_BYTES_MIN;
     u16::try_from(shards).unwrap_or(u16::MAX).max(1)
 }
 
-/// The share of each shard in a quarter of the memory that is free when the node starts.
+/// Returns each shard's part of a quarter of the memory that is free when the node starts.
 pub(super) fn budget_bytes(shards: u16) -> usize {
     let free = free_bytes();
     let share = free.map_or(FALLBACK_BYTES, |bytes| bytes / 4) / usize::from(shards.max(1));
@@ -74,13 +74,13 @@ fn available_bytes(meminfo: &str) -> Option<usize> {
     kib.checked_mul(1024)
 }
 
-/// The least that is left in the control groups that `own_groups`, a `/proc/PID/cgroup`, names below `root`, and in those around
-/// them. Within a container `root` may be its own group, whatever name that has outside.
+/// Returns the least free memory among the cgroups that `own_groups` (the contents of `/proc/PID/cgroup`) names below `root`, and their
+/// ancestors. In a container, `root` may be the process's own cgroup, whatever its name outside.
 fn free_in_groups(root: &Path, own_groups: &str) -> Option<usize> {
     let least = |line: &str| {
         let (controllers, own) = line.split_once(':')?.1.split_once(":/")?;
         let (roots, version) = match controllers {
-            // Beside version 1 it has a folder of its own.
+            // Alongside version 1, version 2 is mounted in its own directory.
             "" => (vec![root.to_owned(), root.join("unified")], V2),
             // Version 1 has a hierarchy for each controller.
             "memory" => (vec![root.join(controllers)], V1),
@@ -97,15 +97,15 @@ fn free_in_groups(root: &Path, own_groups: &str) -> Option<usize> {
 }
 
 impl Version {
-    /// What a group may still take; `None` where it has no limit.
+    /// Returns the memory that a cgroup may still use, or `None` if it has no limit.
     fn free_bytes(&self, group: &Path) -> Option<usize> {
         let read = |name: &str| fs::read_to_string(group.join(name)).ok();
         let number = |name: &&str| read(name)?.trim().parse::<usize>().ok();
-        // Version 2 says "max" where there is no limit.
+        // Version 2 reports "max" if there is no limit.
         let limit = self.limits.iter().filter_map(number).min().filter(|&limit| limit < UNLIMITED_BYTES)?;
         let statistics = read("memory.stat").unwrap_or_default();
         let named = statistics.lines().filter_map(|line| line.split_once(' '));
-        // The page cache makes room for whoever needs it.
+        // The page cache is reclaimable.
         let cached = named.filter(|(name, _)| self.files.contains(name));
         let cached: usize = cached.filter_map(|(_, bytes)| bytes.parse::<usize>().ok()).sum();
         let used = number(&self.used).unwrap_or(0).saturating_sub(cached);

@@ -1,4 +1,4 @@
-//! A node asks to be a member of a cluster, before it has any shards: one question on a connection of its own, asked until it is answered.
+//! Joins a cluster before the node has any shards: sends one request on a dedicated connection and retries until it gets a decision.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
@@ -13,22 +13,22 @@ use tracing::{info, warn};
 
 use super::now;
 
-/// So long it goes on asking: hosts start in any order.
+/// How long to keep retrying, since hosts start in any order.
 const ADMITTED_WITHIN: Duration = Duration::from_secs(60);
-/// What passes within this time is not worth a word.
+/// Failures that end within this time are not logged.
 const TOLD_AFTER: Duration = Duration::from_secs(1);
-/// Between two rounds of questions.
+/// The delay between two rounds of requests.
 const ASKED_EVERY: Duration = Duration::from_millis(100);
-/// For a connection, and for an answer on it.
+/// The timeout for connecting, and for the response.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(5);
-/// Largest answer.
+/// Maximum size of a response.
 const ANSWER_BYTES_MAX: u32 = 64 << 10;
 
-/// Why a node is no member, in words.
+/// Why a node was not admitted.
 enum Unadmitted {
-    /// It may be one if it asks again.
+    /// A retry may succeed.
     Yet(String),
-    /// Not before people have changed something.
+    /// An operator has to change something first.
     Ever(String),
 }
 
@@ -46,10 +46,10 @@ impl From<io::Error> for Unadmitted {
     }
 }
 
-/// Asks the nodes at these hosts and ports in turns, for a node that listens for others at `rpc`.
+/// Sends the join request to each of `nodes` in turn, for a node that listens for peers at `rpc`.
 ///
 /// # Errors
-/// Why it is no member, and what to do.
+/// Returns why the node was not admitted, and the remedy.
 pub(super) fn ask(
     nodes: &[(String, u16)],
     rpc: SocketAddr,
@@ -78,7 +78,7 @@ pub(super) fn ask(
             return Err(format!("no node has let this one join within {seconds} s: {problems}"));
         }
         if waited >= TOLD_AFTER && problems != told {
-            warn!("not in the cluster yet, and asking on: {}", problems.join(", "));
+            warn!("not in the cluster yet, retrying: {}", problems.join(", "));
             told = problems;
         }
         std::thread::park_timeout(ASKED_EVERY);

@@ -1,4 +1,4 @@
-//! How the clients of shards log in, by the settings of a broker.
+//! Builds the shards' client authentication from the broker's settings.
 
 use std::io;
 
@@ -12,17 +12,17 @@ use tracing::warn;
 
 use super::{ServeError, Setup};
 
-/// Those of one shard: each has a secret of its own. Whoever has `voucher` speaks for others.
+/// Returns the authentication state of one shard, with its own secret. The holder of `voucher` may impersonate users.
 pub(super) fn of_shard(demand: Demand, voucher: &Voucher) -> Result<Logins, ServeError> {
     Ok(Logins::new(demand, &draw()?).with_voucher(voucher.clone()))
 }
 
-/// Who clients are by their certificates: only who is asked for one shows it.
+/// Returns the rules that map client certificates to users, if clients are asked for certificates.
 pub(super) fn user_rules(setup: &Setup, tls: Option<&Tls>) -> Option<UserRules> {
     tls.filter(|tls| tls.asks_clients()).map(|_| setup.user_rules.clone().unwrap_or_default())
 }
 
-/// What the gateway of a node has in common with its shards, and with nobody else.
+/// Generates the secret that only the node's gateway and shards share.
 pub(super) fn draw_voucher() -> Result<Voucher, ServeError> {
     draw().map(Voucher::new)
 }
@@ -34,7 +34,7 @@ fn draw() -> Result<[u8; 32], ServeError> {
     Ok(secret)
 }
 
-/// A node alone that shuts everybody out says so. One among others may hear of users from them.
+/// Warns if a single node locks out all clients. A cluster member may still learn of users from other nodes.
 pub(super) fn warn_if_shut(demand: Demand, catalog: &Catalog) {
     if demand == Demand::Required && catalog.cluster().is_none() && catalog.users().count() == 0 {
         warn!(

@@ -1,17 +1,17 @@
-//! Ports for nodes of one machine that have to know each other's before they start.
+//! Reserves ports for nodes on one machine that must know each other's ports before they start.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
 
-/// Below what Linux gives to outgoing connections: one of those could take a port between its choice and its use.
+/// Below Linux's ephemeral ports, which an outgoing connection could take between reservation and use.
 const CHOSEN_FROM: Range<u16> = 10_000..32_768;
-/// Whoever listens at a port of this address has reserved the port at 127.0.0.1.
+/// Listening on a port of this address reserves that port of 127.0.0.1.
 const RESERVED_AT: Ipv4Addr = Ipv4Addr::new(127, 92, 92, 92);
 const TRIES_MAX: usize = 1_000;
 
-/// Ports of 127.0.0.1 in a row that no other holder of such a reservation uses for as long as this one lives.
+/// Consecutive ports of 127.0.0.1 that no other such reservation uses while this value lives.
 #[derive(Debug)]
 pub struct LoopbackPorts {
     first: u16,
@@ -19,10 +19,10 @@ pub struct LoopbackPorts {
 }
 
 impl LoopbackPorts {
-    /// Finds ports where nobody listens.
+    /// Reserves consecutive free ports.
     ///
     /// # Errors
-    /// When there are none in a row, or sockets cannot be opened at all.
+    /// Returns an error if there are not enough consecutive free ports, or sockets cannot be opened.
     pub fn reserve(count: u16) -> io::Result<Self> {
         let choices = RandomState::new();
         let firsts = u64::from((CHOSEN_FROM.end - CHOSEN_FROM.start).saturating_sub(count).max(1));
@@ -38,7 +38,7 @@ impl LoopbackPorts {
         Err(io::ErrorKind::AddrInUse.into())
     }
 
-    /// The addresses, in order.
+    /// Returns the addresses in order.
     pub fn addresses(&self) -> impl ExactSizeIterator<Item = SocketAddr> {
         (0..self.reserved.len() as u16).map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, self.first + port)))
     }

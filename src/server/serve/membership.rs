@@ -1,4 +1,4 @@
-//! What a node that starts is to others: alone, one of those that found a cluster, a member, or about to be one.
+//! Determines a starting node's role: single node, founder of a cluster, member, or about to join.
 
 use ringmain_node::host::{ShardHost, StartHistory};
 use ringmain_node::peer::{Links, PeerAddress, copy_of};
@@ -14,16 +14,16 @@ use crate::boot::directory::DirectoryError;
 use crate::boot::disk::DataDirectory;
 use crate::boot::{self, BootError, Booted, Claim};
 
-/// Who a node is, before its data directory is read.
+/// A node's identity before its data directory is read.
 pub(super) struct Arrival {
     pub(super) node: NodeId,
-    /// Of one that has just joined a cluster.
+    /// Set if the node has just joined a cluster.
     admission: Option<Admission>,
 }
 
 impl Arrival {
-    /// A new directory, which is going to be called `disk` unless it has asked under another name before, joins the cluster that it is
-    /// told to: that may give it its number.
+    /// Determines the identity. A new directory joins the configured cluster, which may assign the node id. Its disk id is `disk`, unless
+    /// an earlier attempt used another.
     pub(super) fn of(
         setup: &Setup,
         directory: &mut DataDirectory,
@@ -31,13 +31,13 @@ impl Arrival {
         ports: &Ports,
         tls: Option<&Tls>,
     ) -> Result<Self, ServeError> {
-        // A certificate is made out for one number.
+        // A certificate is issued for one node id.
         let wanted = Some(setup.options.node)
             .filter(|_| !setup.takes_any_id || tls.is_some_and(|tls| tls.nodes().is_some()));
         if let Some(superblock) = boot::owner(directory) {
             return Ok(Self { node: wanted.unwrap_or(superblock.node_id), admission: None });
         }
-        // One that is neither is refused by the start, and must not have become a member before.
+        // Boot rejects a directory that is neither owned nor new, so it must not join first.
         let join = setup.cluster.as_ref().map_or(&[][..], |cluster| &cluster.join);
         let admission = if !join.is_empty() && boot::is_new(directory) {
             *disk = boot::name_disk(directory, *disk).map_err(failed)?;
@@ -52,7 +52,7 @@ impl Arrival {
     }
 }
 
-/// Asks to be a member, if there are `seeds` to ask.
+/// Requests to join the cluster, if there are `seeds` to contact.
 fn apply(
     setup: &Setup,
     seeds: &[(String, u16)],
@@ -82,7 +82,7 @@ fn failed(error: DirectoryError) -> ServeError {
     ServeError::Boot(error.into())
 }
 
-/// Makes the refusal durable if `error` says that a cluster has claimed this node, and returns the error to report.
+/// Makes the refusal durable if `error` shows that a cluster has claimed this node, and returns the error to report.
 pub(super) fn record_claim(error: ServeError, directory: &mut DataDirectory, node: NodeId) -> ServeError {
     let ServeError::Storage(message) = &error else { return error };
     let Some(claim) = Claim::claimant(message) else { return error };
@@ -98,16 +98,16 @@ fn refuse_claimed(directory: &DataDirectory, claim: &str) -> ServeError {
     refuse(Claim::refusal(claim, &directory.root().display().to_string()))
 }
 
-/// What each shard is told of other nodes, beside its links with them.
+/// The cluster settings that each shard gets besides its links.
 #[derive(Clone, Debug)]
 pub(super) struct Among {
     cluster: Option<ClusterSetup>,
     rack: Option<String>,
-    /// Where native clients of other nodes are to look for this one: empty for where those find it.
+    /// The host that other nodes advertise to native clients for this node. If empty, they use the host at which they reach it.
     native_host: String,
-    /// It has no peers, and listens for the first.
+    /// Whether the node has no peers yet and listens for the first.
     is_alone: bool,
-    /// A cluster that claims it stops it.
+    /// Whether a cluster's claim stops the node.
     is_new: bool,
 }
 
@@ -127,16 +127,16 @@ impl Among {
     }
 }
 
-/// How a node stands to others, once its data directory is read.
+/// A node's cluster membership, once its data directory has been read.
 pub(super) struct Membership {
     pub(super) among: Among,
-    /// How many others it talks to.
+    /// The number of other nodes it communicates with.
     pub(super) peers: usize,
-    /// What its first shard says of itself.
+    /// The introduction of its first shard.
     this: Introduction,
-    /// Whom it asks first.
+    /// The peers to contact first.
     addresses: Vec<PeerAddress>,
-    /// Whom it asks where the members are, while some cannot be reached.
+    /// The nodes to query for member addresses while some members are unreachable.
     seeds: Vec<(String, u16)>,
     needs_tls: bool,
     needs_certificates: bool,
@@ -178,11 +178,11 @@ impl Membership {
         let seeds = match cluster {
             Some(cluster) if !cluster.join.is_empty() => cluster.join.clone(),
             Some(cluster) if cluster.peers.is_empty() => stored.clone(),
-            // `--peers` overrides them: on a restored copy they lead to the original cluster.
+            // `--peers` overrides the stored seeds: in a restored directory they point to the original cluster.
             _ => Vec::new(),
         };
         if admission.is_none() && !knows_the_way {
-            // It ended before it had learnt where the others are.
+            // The node stopped before it learned the addresses of the others.
             admission = apply(setup, &seeds, Some(node), disk, ports, tls)?;
         }
         if !seeds.is_empty() && seeds != stored {
@@ -242,7 +242,7 @@ impl Membership {
         })
     }
 
-    /// Those of a shard; none where the node listens for no others.
+    /// Returns a shard's links, or `None` if the node does not listen for other nodes.
     pub(super) fn links(&self, shard: ShardId) -> Option<Links> {
         let cluster = self.among.cluster.as_ref()?;
         let host = cluster.rpc_host.clone().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Starts a node: locks and boots its data directory, binds its ports, runs a thread a shard, and stops them in order.
+//! Runs a node: locks and boots its data directory, binds its ports, runs one thread per shard, and shuts them down gracefully.
 
 mod beside;
 mod cores;
@@ -72,21 +72,21 @@ use stop::{StopRequest, StopRequests};
 use traces::Exporter;
 pub use traces::TraceSettings;
 
-/// Memory for appends that no write has begun for, a shard.
+/// Memory per shard for appends whose write has not started.
 const GATHERED_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// How often the size of the disk is asked for, and what is free of it.
+/// How often the disk's size and free space are sampled.
 const DISK_LOOKED_AT_EVERY: Duration = Duration::from_secs(10);
-/// How often files for TLS are looked at, which somebody may have renewed.
+/// How often the TLS files are checked for renewal.
 const CERTIFICATE_LOOKED_AT_EVERY: Duration = Duration::from_secs(3);
-/// A stop that takes longer than this is a bug; the process ends all the same.
+/// A shutdown that takes longer than this is a bug; the process exits anyway.
 const STOP_AT_MOST: Duration = Duration::from_secs(9);
 
-/// What a broker is started with.
+/// The options for starting a broker.
 #[derive(Clone, Debug)]
 pub struct ServeOptions {
-    /// Where its data lives; made if it does not exist.
+    /// The data directory, created if it does not exist.
     pub data_dir: PathBuf,
-    /// Which node of the cluster it is.
+    /// The node's id in the cluster.
     pub node: NodeId,
     /// Shards, one thread each.
     pub shards: u16,
@@ -96,28 +96,28 @@ pub struct ServeOptions {
     pub native_shards: Option<u16>,
     /// How long a shard polls before it sleeps.
     pub spin: Duration,
-    /// Whether each shard is bound to a core.
+    /// Whether each shard is pinned to a core.
     pub pin_cores: bool,
-    /// Memory of each shard for records that lie in no segment yet and for those that readers are likely to want, in
-    /// bytes; `None`: what the host has to spare.
+    /// Memory per shard, in bytes, for records not yet in a segment and for records that readers are likely to request. `None` uses what
+    /// the host can spare.
     pub memory_bytes: Option<usize>,
-    /// Bytes of each shard's log.
+    /// Maximum size of each shard's log, in bytes.
     pub log_bytes_max: u64,
-    /// Whether log files full of large batches stay as segments.
+    /// Whether log files full of large batches are kept as segments.
     pub writes_once: bool,
     /// How each shard's log is written.
     pub groups: GroupLimits,
-    /// How fast and how often segments are inspected and let go.
+    /// How fast and how often segments are inspected and deleted.
     pub upkeep: UpkeepConfig,
     /// Print the ready line as JSON.
     pub json: bool,
-    /// What else to say at the start.
+    /// Additional warnings to log at startup.
     pub warnings: Vec<String>,
 }
 
 impl ServeOptions {
-    /// A small broker that shares a machine with its clients: it listens on free ports of loopback, sleeps when there is
-    /// nothing to do, is bound to no core, and has 64 MiB of memory and 256 MiB of log a shard.
+    /// Returns options for a small broker that shares a machine with its clients: it listens on free loopback ports, sleeps when idle, is
+    /// not pinned to cores, and has 64 MiB of memory and 256 MiB of log per shard.
     #[must_use]
     pub fn small(data_dir: PathBuf, shards: u16) -> Self {
         Self {
@@ -139,15 +139,15 @@ impl ServeOptions {
     }
 }
 
-/// Runs a broker until a signal tells it to stop.
+/// Runs a broker until a signal stops it.
 ///
 /// # Errors
-/// When it cannot start or go on; each says what to do about it.
+/// Returns an error, including a remedy, if the broker cannot start or continue.
 pub fn serve(options: &ServeOptions) -> Result<(), ServeError> {
     Setup::new(options.clone()).serve()
 }
 
-/// Runs a broker until it is wished to stop; says where it listens as soon as it does.
+/// Runs a broker until a stop is requested. Calls `listening` with its addresses as soon as it listens.
 fn run(
     setup: &Setup,
     voucher: &Voucher,
@@ -160,11 +160,11 @@ fn run(
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().enable_time().build();
     let runtime = runtime.map_err(ServeError::Runtime)?;
     runtime.block_on(async {
-        // Before anything else, so that no signal is missed and none kills the process half-way.
+        // Do this first, so that no signal is missed or kills the process partway through startup.
         let mut stop = stop().map_err(ServeError::Runtime)?;
         let mut node = tokio::select! {
             started = start_aside(setup, voucher) => started?,
-            // Recovery leaves off where it is, as a crash would have it do.
+            // Recovery is abandoned where it is, as in a crash.
             _ = stop.next() => return Ok(()),
         };
         match node.wait_until_listening(&mut stop).await? {
@@ -179,43 +179,43 @@ fn run(
     })
 }
 
-/// How a start ended.
+/// The outcome of startup.
 #[derive(Debug, PartialEq, Eq)]
 enum Start {
-    /// It serves.
+    /// The node is serving.
     Listening,
-    /// It was told to stop before it served.
+    /// A stop was requested before the node served.
     Stopped,
 }
 
-/// A node whose shards run.
+/// A node whose shards are running.
 struct Node {
     addresses: Addresses,
     driver: Choice,
     shards: Shards,
-    /// For HTTP, until it is served.
+    /// The HTTP port, until the gateway takes it.
     http_port: Option<Port>,
     http: Option<Gateway>,
-    /// What that shows the shards.
+    /// Authenticates the gateway to the shards.
     voucher: Voucher,
-    /// Where it helps.
+    /// Reserved disk space, where reserving it helps.
     reserves: Option<Reserves>,
-    /// What Kafka clients are told of the disk.
+    /// The disk size and free space reported to Kafka clients.
     disk: DiskRoom,
-    /// Where it was asked for.
+    /// Set if TLS is configured.
     tls: Option<Arc<Tls>>,
-    /// Sends spans, until it is dropped.
+    /// Exports spans until it is dropped.
     exporter: Option<Exporter>,
-    /// Released when the node is gone.
+    /// Unlocked when the node is dropped.
     directory: DataDirectory,
 }
 
-/// Starts a node on a thread of its own: with much to recover that takes a while, in which a wish to stop is to be heard.
+/// Starts a node on its own thread, so that a stop request is still received during a long recovery.
 async fn start_aside(setup: &Setup, voucher: &Voucher) -> Result<Node, ServeError> {
     let (sender, started) = oneshot::channel();
     let (setup, voucher) = (setup.clone(), voucher.clone());
     let starting = move || {
-        // Nobody waits for it where the process is about to end.
+        // The receiver is gone if the process is about to exit.
         drop(sender.send(start(&setup, voucher)));
     };
     let thread = std::thread::Builder::new().name("ringmain-start".to_owned()).spawn(starting);
@@ -235,14 +235,14 @@ fn start(setup: &Setup, voucher: Voucher) -> Result<Node, ServeError> {
     let tls = tls.transpose().map_err(ServeError::tls)?.map(Arc::new);
     let descriptors = raise_limit();
 
-    // Where there is none, nothing is left behind.
+    // Choose the driver first, so that nothing is left behind if none is available.
     let driver = Choice::make(setup.driver, options.shards).map_err(ServeError::Ring)?;
     let mut directory = DataDirectory::lock(&options.data_dir)
         .map_err(|error| ServeError::locking(&options.data_dir, error))?;
     filesystem::prepare(directory.root());
     let direct_io = probe_direct_io(directory.root())
         .map_err(|error| ServeError::DataDirectory { path: options.data_dir.clone(), error })?;
-    // Without direct IO one group is written at a time, whatever the disk likes.
+    // Without direct IO, one commit group is written at a time, whatever is best for the disk.
     let groups = if direct_io {
         options.groups.or_advised(directory.root())
     } else {
@@ -250,7 +250,7 @@ fn start(setup: &Setup, voucher: Voucher) -> Result<Node, ServeError> {
     };
     let mut ports = ports::bind(setup)?;
     filesystem::warn_of(directory.root(), direct_io);
-    // Before replay fills memory with what it finds.
+    // Determine the budget before replay fills memory.
     let tail_bytes_max = options.memory_bytes.unwrap_or_else(|| host_memory::budget_bytes(options.shards));
     let (mut entropy, seed) = draw_entropy();
     let arrival = Arrival::of(setup, &mut directory, &mut entropy.disk_id, &ports, tls.as_deref())?;
@@ -337,7 +337,7 @@ fn start(setup: &Setup, voucher: Voucher) -> Result<Node, ServeError> {
             former_logs: former_logs.take(),
         };
         let links = membership.links(ShardId(number));
-        // With it, a shard that outlives the node keeps other brokers out.
+        // With this descriptor, a shard that outlives the node keeps the directory locked against other brokers.
         let data_directory = directory
             .descriptor()
             .map_err(|error| ServeError::DataDirectory { path: options.data_dir.clone(), error })?;
@@ -409,7 +409,7 @@ impl Node {
         Ok(Start::Listening)
     }
 
-    /// Serves HTTP, if that was asked for, and says where the node listens.
+    /// Starts the HTTP gateway, if configured, and returns the node's addresses.
     fn open_http(&mut self, setup: &Setup) -> Result<Addresses, ServeError> {
         if let Some((port, asked)) = self.http_port.take().zip(setup.http.as_ref()) {
             let advertised = setup.kafka.iter().filter_map(|kafka| kafka.settings.advertised_host.clone());
@@ -436,7 +436,7 @@ impl Node {
         Ok(self.addresses)
     }
 
-    /// Until HTTP is served no more; for ever where it never was.
+    /// Waits until the HTTP gateway has stopped. Never completes if there is none.
     async fn http_ended(http: &mut Option<Gateway>) {
         match http {
             Some(gateway) => gateway.ended().await,
@@ -445,7 +445,7 @@ impl Node {
         *http = None;
     }
 
-    /// Until a shard fails or all have stopped as asked.
+    /// Runs until a shard fails or all shards have stopped on request.
     async fn run(mut self, stop: &mut StopRequests) -> Result<(), ServeError> {
         let mut running = self.shards.count();
         let mut deadline = None;
@@ -474,7 +474,7 @@ impl Node {
                 },
                 signal = stop.next() => {
                     if deadline.is_some() {
-                        // A second Ctrl-C is somebody who does not want to wait; a second SIGTERM is the same wish again.
+                        // A second Ctrl-C means that the user does not want to wait; a second SIGTERM only repeats the request.
                         match signal {
                             StopRequest::Interrupt => return Err(ServeError::Interrupted),
                             StopRequest::Terminate => continue,
@@ -482,7 +482,7 @@ impl Node {
                     }
                     info!("stopping: finishing the requests that were accepted");
                     match &self.http {
-                        // Its requests are finished first: the shards have to answer them.
+                        // Finish the HTTP requests first, because the shards have to serve them.
                         Some(http) => http.close(),
                         None => self.shards.request_shutdown(),
                     }
@@ -541,25 +541,26 @@ fn announce(options: &ServeOptions, addresses: Addresses, driver: &Choice, start
             "ready node={id} shards={shards} native={native}{further} driver={driver} in {elapsed_ms} ms{why}"
         )
     };
-    // Nobody may be listening, and the broker serves all the same.
+    // The broker keeps serving even if stdout is closed.
     let _ = writeln!(std::io::stdout(), "{line}");
 }
 
-/// How a shard with so much memory settles. A log file can stay as it is only where memory has room for it while the next one is filled.
+/// Returns the flush configuration for a shard with this much memory. A log file can be kept as a segment only if memory can hold it while
+/// the next file is filled.
 fn settling(options: &ServeOptions, tail_bytes_max: usize) -> SettleConfig {
     let config = SettleConfig::within(tail_bytes_max, options.log_bytes_max);
     let can_share = options.writes_once && tail_bytes_max as u64 >= 3 * log_file_bytes(options.log_bytes_max);
     SettleConfig { sharing: can_share.then(|| SharingConfig::within(config.start_bytes)), ..config }
 }
 
-/// Files of a fifth of the log, so that there is always one to give back; the largest group fits, and none is so large
-/// that making it takes long.
+/// Returns the log file size: a fifth of the log, so that a file can always be released. It is bounded so that the largest commit group
+/// fits and creating a file is quick.
 fn log_file_bytes(log_bytes_max: u64) -> u64 {
     let fifth = log_bytes_max / 5;
     (fifth - fifth % BLOCK_BYTES as u64).clamp(17 << 20, 64 << 20)
 }
 
-/// Random bytes for a new directory, and for this start alone.
+/// Returns random bytes for a new directory, and a seed for this run.
 fn draw_entropy() -> (Entropy, u64) {
     let draw = || uuid::Uuid::new_v4().into_bytes();
     let number = || u64::from_le_bytes(core::array::from_fn(|place| draw()[place]));

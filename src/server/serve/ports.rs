@@ -1,4 +1,4 @@
-//! The ports of a node: one that all shards share, and one for each.
+//! Binds a node's ports: one that all shards share, and one for each shard.
 
 use std::io;
 use std::net::SocketAddr;
@@ -14,28 +14,28 @@ use tracing::warn;
 use super::setup::{ClusterSetup, HttpSetup, KafkaSetup, Setup};
 use super::{ServeError, ServeOptions};
 
-/// Where a node at the usual port listens for other nodes with all shards but the first: on this port plus their number.
+/// With the default RPC port, each shard but the first listens for other nodes on this port plus its number.
 pub const RPC_SHARDS_PORT: u16 = 33_100;
 
-/// Where a node is found.
+/// The addresses of a node.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Addresses {
-    /// The node.
+    /// The node's id.
     pub(super) node: NodeId,
-    /// By native clients first.
+    /// The bootstrap address for native clients.
     pub(super) native: SocketAddr,
-    /// By other nodes first; none where it listens for none.
+    /// The bootstrap address for other nodes, or `None` if the node does not listen for them.
     pub(super) rpc: Option<SocketAddr>,
-    /// By HTTP clients; none until it is served.
+    /// The HTTP address, or `None` until HTTP is served.
     pub(super) http: Option<SocketAddr>,
-    /// By Kafka clients.
+    /// The address for Kafka clients.
     pub(super) kafka: Option<SocketAddr>,
-    /// By those that encrypt.
+    /// The address for Kafka clients that use TLS.
     pub(super) kafka_tls: Option<SocketAddr>,
 }
 
 impl Addresses {
-    /// The ports of clients among them.
+    /// Returns the client ports.
     pub(super) fn client_ports(&self) -> ClientPorts {
         let port = |address: Option<SocketAddr>| address.map_or(0, |address| address.port());
         ClientPorts {
@@ -48,21 +48,21 @@ impl Addresses {
     }
 }
 
-/// Bound and not yet listening.
+/// A node's ports, bound but not yet listening.
 pub(super) struct Ports {
     pub(super) addresses: Addresses,
     /// Each shard's own port.
     pub(super) endpoints: Vec<ShardEndpoint>,
-    /// The one for other nodes.
+    /// Each shard's port for other nodes.
     pub(super) rpc: Vec<u16>,
-    /// What each shard listens on.
+    /// Each shard's sockets.
     pub(super) sockets: Vec<Sockets>,
-    /// The one for HTTP.
+    /// The HTTP port.
     pub(super) http: Option<Port>,
 }
 
 impl Ports {
-    /// The first shard listens for other nodes at this port instead, if it can be had.
+    /// Moves the first shard's listener for other nodes to `port`, if it can be bound.
     pub(super) fn move_rpc(&mut self, port: u16) {
         let Some(wanted) =
             self.addresses.rpc.filter(|rpc| rpc.port() != port).map(|rpc| SocketAddr::new(rpc.ip(), port))
@@ -108,7 +108,7 @@ pub(super) fn bind(setup: &Setup) -> Result<Ports, ServeError> {
         sockets.push(Sockets { shared: Some(shared), own: Some(own), peer, kafka, kafka_tls });
     }
     let http = http.as_ref().map(|HttpSetup { address, or_any_port, .. }| {
-        // The kernel would give it a port of the shards as long as they do not listen, and the log would send HTTP clients there.
+        // The kernel would allow binding a shard's port while the shard does not listen yet, and the log would send HTTP clients there.
         let bound = sockets.iter().flat_map(|Sockets { shared, own, peer, kafka, kafka_tls }| {
             [shared, own, peer, kafka, kafka_tls]
         });
@@ -121,8 +121,8 @@ pub(super) fn bind(setup: &Setup) -> Result<Ports, ServeError> {
     Ok(Ports { addresses, endpoints, rpc: rpc_ports, sockets, http: http.transpose()? })
 }
 
-/// Whether two listeners at these addresses would have the same port. `[::]` counts as every address of the host: HTTP also
-/// serves IPv4 there.
+/// Returns whether listeners at these two addresses would conflict. `[::]` counts as every address of the host, because HTTP also serves
+/// IPv4 there.
 pub fn overlap(first: SocketAddr, second: SocketAddr) -> bool {
     let covers = |wide: SocketAddr, other: SocketAddr| {
         wide.ip().is_unspecified() && (wide.is_ipv6() || other.is_ipv4())
@@ -131,7 +131,7 @@ pub fn overlap(first: SocketAddr, second: SocketAddr) -> bool {
     first.port() == second.port() && first.port() != 0 && is_same_host
 }
 
-/// Whether another listener of this node than the one for Kafka clients is to have the port of `kafka`.
+/// Returns whether the port of `kafka` is configured for one of this node's non-Kafka listeners.
 fn is_for_others(setup: &Setup, kafka: SocketAddr) -> bool {
     let Setup { options, cluster, http, .. } = setup;
     let ports = (0..options.shards).filter_map(|number| options.native_shards?.checked_add(number));
@@ -141,7 +141,7 @@ fn is_for_others(setup: &Setup, kafka: SocketAddr) -> bool {
     shards.chain([options.native]).chain(http).chain(rpc).any(|other| overlap(other, kafka))
 }
 
-/// A port for Kafka clients, once for each shard; `taken` is that of the others.
+/// Binds a port for Kafka clients, once for each shard. `taken` is the address of the other Kafka listener.
 fn bind_kafka(
     setup: &Setup,
     flag: &'static str,
@@ -150,7 +150,7 @@ fn bind_kafka(
 ) -> Result<Vec<BoundSocket>, ServeError> {
     let Some(&KafkaSetup { address, or_any_port, .. }) = kafka else { return Ok(Vec::new()) };
     let shards = usize::from(setup.options.shards);
-    // The kernel would let native clients and those of Kafka share a port, and give each listener a part of both.
+    // The kernel would let the native and Kafka listeners share a port, and give each some connections of both kinds.
     let bound = if is_for_others(setup, address) || taken.is_some_and(|taken| overlap(taken, address)) {
         Err(io::ErrorKind::AddrInUse.into())
     } else {
@@ -173,8 +173,8 @@ fn bind_kafka(
     bound.map_err(|error| ServeError::bind_for(flag, address, error))
 }
 
-/// Where a shard listens for other nodes: the first where they look for it, the others where a firewall can expect them if
-/// that is the usual port, else anywhere on the same host.
+/// Binds a shard's port for other nodes. The first shard uses the configured address. The others use predictable ports, for firewalls, if
+/// that address has the default port, and otherwise any port of the same host.
 fn bind_rpc(cluster: &ClusterSetup, number: u16) -> Result<BoundSocket, ServeError> {
     let failed = |address| move |error| ServeError::bind_for("--rpc", address, error);
     let any = SocketAddr::new(cluster.rpc.ip(), 0);
@@ -186,7 +186,7 @@ fn bind_rpc(cluster: &ClusterSetup, number: u16) -> Result<BoundSocket, ServeErr
             bound => bound.map_err(failed(cluster.rpc)),
         };
     }
-    // No firewall stands before a node that nobody has told where to listen.
+    // A node without a configured RPC address is assumed not to be behind a firewall.
     if cluster.rpc.port() != RPC_PORT_DEFAULT || cluster.or_any_port {
         return BoundSocket::bind_alone(any).map_err(failed(any));
     }
@@ -202,7 +202,7 @@ fn bind_rpc(cluster: &ClusterSetup, number: u16) -> Result<BoundSocket, ServeErr
     }
 }
 
-/// A shard's own port: the one it should have, or any if that is taken. Clients learn it from the shard map.
+/// Binds a shard's own port: the configured one, or any if that is taken. Clients learn it from the shard map.
 fn bind_own(options: &ServeOptions, number: u16) -> io::Result<BoundSocket> {
     let any = SocketAddr::new(options.native.ip(), 0);
     let Some(port) = options.native_shards.and_then(|base| base.checked_add(number)) else {

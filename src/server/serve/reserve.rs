@@ -1,10 +1,9 @@
-//! Room that is kept for a disk that has none left.
+//! Reserves disk space for use when the disk is full.
 //!
-//! Where a file shares blocks with a snapshot or a copy, writing over it takes new room, and btrfs also writes parts of its own
-//! trees anew with every change. On a full disk not even a topic could be deleted then, nor a node started. So one file has no other
-//! purpose than to be removed at that moment by a shard, and one by a start. Their blocks are taken and never written: copies on
-//! xfs do not share those. On btrfs they do; for each file there is another one there without a name, and so no snapshot or copy
-//! keeps that.
+//! Overwriting blocks that a file shares with a snapshot or a reflink copy needs new space, and btrfs also rewrites parts of its own trees
+//! with every change. On a full disk, it would then be impossible even to delete a topic or start a node. So two files exist only to be
+//! removed at that moment, one by a shard and one by boot. Their blocks are allocated but never written, so copies on xfs do not share
+//! them. Copies on btrfs do, so there each file has an unnamed twin that no snapshot or copy can hold on to.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -25,30 +24,31 @@ use super::found::tell;
 use crate::boot::disk::{DataDirectory, START_RESERVE};
 use crate::boot::{BootError, BootOptions, Booted, boot};
 
-/// How often it is looked whether a shard has given it up, and whether there is room to make it again.
+/// How often to check whether a shard has released the reserve, and whether there is space to recreate it.
 pub(super) const KEPT_EVERY: Duration = Duration::from_secs(1);
 
-/// Room for each shard while it runs: more than it may be writing when the disk turns out to be full.
+/// The reserve for each running shard: more than it can have in flight when the disk fills up.
 const RUNNING_BYTES: u64 = 8 << 20;
-/// The same for each shard when it starts: twice the smallest log.
+/// The reserve for each shard at boot: twice the smallest log.
 const STARTING_BYTES: u64 = 2 << 20;
-/// What a start writes beside that.
+/// The reserve for everything else that boot writes.
 const START_BYTES: u64 = 4 << 20;
-/// All of them take one such part of a small disk at most.
+/// All reserves together take at most the disk's size divided by this.
 const PART_OF_DISK: u64 = 16;
 
-/// Where a file without a name can be given one. In some containers it is not there.
+/// The path through which an unnamed file can be linked. Some containers lack it.
 const OPEN_FILES: &str = "/proc/self/fd";
 
-/// On btrfs, the file for starts is made anew after so many looks: a snapshot may have come to share it, and nobody tells.
+/// On btrfs, the boot reserve is recreated after this many checks, because a snapshot may have come to share it without notice.
 const LOOKS_TO_RENEW: u32 = 60;
 
-/// On btrfs, attributes of the file for shards, and bytes of each: the smallest trees take no longer ones. 4 MiB together: btrfs calls its trees
-/// full when they have as much left. The file's blocks would be of no use for that, as they lie in other parts of the disk.
+/// On btrfs, the number and size of extended attributes on the shards' reserve file; the smallest trees allow no longer ones. They total 4
+/// MiB, because btrfs considers its trees full with that much left. The file's blocks would not help, as they are in other parts of the
+/// disk.
 const ATTRIBUTES: usize = 1024;
 const ATTRIBUTE_BYTES: usize = 3800;
 
-/// All room that is kept while a node runs.
+/// All disk space that is reserved while a node runs.
 #[derive(Debug)]
 pub(super) struct Reserves {
     running: Reserve,
@@ -56,18 +56,18 @@ pub(super) struct Reserves {
     looks: u32,
 }
 
-/// One of the two files.
+/// One of the two reserve files.
 #[derive(Debug)]
 struct Reserve {
     path: PathBuf,
     bytes: u64,
     attributes: usize,
     is_on_btrfs: bool,
-    /// On btrfs, the same once more.
+    /// On btrfs, the file's unnamed twin.
     unnamed: Option<File>,
 }
 
-/// Boots; with the room that was kept, if there is no other.
+/// Boots the node, releasing the reserves if the disk is full.
 pub(super) fn boot_with_room(
     directory: &mut DataDirectory,
     options: BootOptions,
@@ -83,9 +83,9 @@ pub(super) fn boot_with_room(
 }
 
 impl Reserves {
-    /// For a data directory, if writing over its files may take room.
+    /// Returns the reserves for a data directory, if overwriting its files may need space.
     pub(super) fn of(data_dir: &Path, shards: u16) -> Option<Self> {
-        // Without it the files could never be made again, and shards that wait for that would take no records any more.
+        // Without this path the files could never be recreated, and shards that wait for them would never accept records again.
         if !Path::new(OPEN_FILES).exists() {
             return None;
         }
@@ -106,10 +106,10 @@ impl Reserves {
         (is_on_btrfs || kind == XFS).then_some(Self { running, starting, looks: 0 })
     }
 
-    /// Makes what is missing and there is room for.
+    /// Creates the missing reserves, if there is space.
     pub(super) fn keep(&mut self) {
         self.running.keep();
-        // What is left of that one's room is for deletions.
+        // While the shards' reserve is released, its remaining space is for deletions.
         if self.running.path.exists() {
             self.looks = self.looks.wrapping_add(1);
             if self.looks.is_multiple_of(LOOKS_TO_RENEW) && self.starting.has_room() {
@@ -119,7 +119,7 @@ impl Reserves {
         }
     }
 
-    /// The node ends: what no snapshot has is left to the next start.
+    /// At shutdown, leaves the files that no snapshot shares for the next boot.
     pub(super) fn leave(mut self) {
         self.running.leave();
         self.starting.leave();
@@ -127,10 +127,10 @@ impl Reserves {
 }
 
 impl Reserve {
-    /// Makes what is missing if there is room for it, and as much again.
+    /// Creates the missing files, if there is twice the space they need.
     fn keep(&mut self) {
         if !self.path.exists() {
-            // Given up by a shard: then this is wanted, too.
+            // A shard has released the file, so the twin's space is needed too.
             self.unnamed = None;
         }
         let is_complete = self.is_whole() && self.unnamed.is_some() == self.is_on_btrfs;
@@ -140,10 +140,10 @@ impl Reserve {
         }
     }
 
-    /// Leaves the one without a name in its place.
+    /// Replaces the named file with its unnamed twin.
     fn leave(&mut self) {
         if let Some(file) = self.unnamed.take().filter(|_| self.path.exists()) {
-            // Where it fails, the next start finds the room free, unless somebody else takes it.
+            // If this fails, the next boot finds the space free, unless something else takes it.
             let _ = self.name(&file);
         }
     }
@@ -152,11 +152,11 @@ impl Reserve {
         if self.is_on_btrfs && self.unnamed.is_none() {
             self.unnamed = Some(self.make()?);
         }
-        // Last: shards take records again as soon as they see it.
+        // Create the named file last: shards accept records again as soon as they see it.
         if self.is_whole() { Ok(()) } else { self.name(&self.make()?) }
     }
 
-    /// Makes a file that goes with whoever has it open, unless it is given a name.
+    /// Creates an unnamed file, which disappears on close unless it is linked.
     fn make(&self) -> io::Result<File> {
         let flags = OFlags::TMPFILE.bits().cast_signed();
         let file = OpenOptions::new().write(true).mode(0o600).custom_flags(flags).open(self.directory())?;
@@ -173,9 +173,9 @@ impl Reserve {
         Ok(linkat(CWD, unnamed, CWD, &self.path, AtFlags::SYMLINK_FOLLOW)?)
     }
 
-    /// Whether all its blocks are there: in a copy it may have none, and earlier versions made it without any.
+    /// Returns whether all of the file's blocks are allocated. A copy may be sparse, and so were the files of earlier versions.
     fn is_whole(&self) -> bool {
-        /// Of what `stat` counts.
+        /// The unit of `stat`'s block count.
         const BLOCK_BYTES: u64 = 512;
         let has_blocks =
             fs::metadata(&self.path).is_ok_and(|found| found.blocks() * BLOCK_BYTES >= self.bytes);
@@ -186,7 +186,7 @@ impl Reserve {
         has_blocks && (self.attributes == 0 || has_attributes())
     }
 
-    /// More than it gives back itself, or it would be made again as soon as it is given up.
+    /// Requires more space than the reserve itself frees, or it would be recreated as soon as it is released.
     fn has_room(&self) -> bool {
         let files = if self.is_on_btrfs { 2 } else { 1 };
         statvfs(self.directory()).is_ok_and(|found| found.f_bavail * found.f_frsize >= 2 * files * self.bytes)
@@ -197,11 +197,11 @@ impl Reserve {
     }
 }
 
-/// Gives its room back. Whether there was any.
+/// Releases a reserve and returns whether it existed.
 fn release(data_dir: &Path, name: &str) -> bool {
     let is_released = fs::remove_file(data_dir.join(name)).is_ok();
     if is_released && let Ok(directory) = File::open(data_dir) {
-        // What was removed is room only then. Where it fails, so does what the room is for, and that is told.
+        // The space is free only after a sync. If that fails, so does the operation that needs the space, which reports it.
         let _ = syncfs(directory);
     }
     is_released

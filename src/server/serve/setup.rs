@@ -1,4 +1,5 @@
-//! A broker to be started: its options, and what has joined them since programs write those out in full.
+//! The builder for a broker. It holds the options, plus the settings that were added after programs began to construct those options field
+//! by field.
 
 use std::net::SocketAddr;
 use std::num::NonZeroU32;
@@ -17,7 +18,7 @@ use super::ports::Addresses;
 use super::stop::StopRequests;
 use super::{Beside, Driver, ServeError, ServeOptions, TraceSettings, announce, logins, now, run};
 
-/// Everything that a broker is started with.
+/// The complete configuration of a broker.
 #[derive(Clone, Debug)]
 pub struct Setup {
     pub(super) options: ServeOptions,
@@ -26,45 +27,45 @@ pub struct Setup {
     pub(super) http: Option<HttpSetup>,
     pub(super) groups: Option<GroupSettings>,
     pub(super) transaction_timeout_max: Duration,
-    /// Takes io_uring where it can be had without one.
+    /// If `None`, io_uring is used where available.
     pub(super) driver: Option<Driver>,
     pub(super) tls: Option<TlsSettings>,
     pub(super) logins: Demand,
     pub(super) bypasses_auth: bool,
-    /// After this time Kafka clients have to log in again.
+    /// After this time Kafka clients have to reauthenticate.
     pub(super) login_lifetime: Option<Duration>,
-    /// Who clients are by their certificates; who those name, without it.
+    /// Maps client certificates to users. If `None`, the user is the name in the certificate.
     pub(super) user_rules: Option<UserRules>,
     /// For Kafka clients with TLS.
     pub(super) kafka_tls: Option<KafkaSetup>,
     pub(super) rack: Option<String>,
     pub(super) hot_share: Option<u8>,
     pub(super) connection_limits: ConnectionLimits,
-    /// Its number is the one that its data directory has, or that a cluster gives it.
+    /// Whether the node id comes from the data directory or is assigned by a cluster.
     pub(super) takes_any_id: bool,
     pub(super) traces: Option<TraceSettings>,
 }
 
-/// How a node works with others.
+/// A node's cluster settings.
 #[derive(Clone, Debug)]
 pub(super) struct ClusterSetup {
-    /// Where the first shard listens for them; nodes tell each other the ports of the others.
+    /// The address at which the first shard listens for other nodes. Nodes exchange the ports of their other shards.
     pub(super) rpc: SocketAddr,
-    /// Whether another port will do: the one that its cluster knows, or any where that one is taken.
+    /// Whether another port may be used: the one that the cluster knows, or any if that is taken.
     pub(super) or_any_port: bool,
-    /// At which they find it, if that is known.
+    /// The host at which other nodes reach this one, if known.
     pub(super) rpc_host: Option<String>,
-    /// A DNS name that replaces that host once they have reached it there.
+    /// A DNS name that replaces that host once other nodes have reached this one by it.
     pub(super) rpc_name: Option<String>,
-    /// Where they are found.
+    /// The addresses of the other nodes.
     pub(super) peers: Vec<PeerAddress>,
-    /// Hosts and ports of nodes of the cluster that it is to join.
+    /// Hosts and ports of nodes of the cluster to join.
     pub(super) join: Vec<(String, u16)>,
-    /// How fast each shard reads old records for them, in bytes a second.
+    /// The rate at which each shard reads old records for other nodes, in bytes per second.
     pub(super) catch_up_rate: u64,
-    /// The host at which native clients of other nodes look for this one, if that is another than where it listens.
+    /// The host that other nodes advertise to native clients for this node, if it differs from the listen address.
     pub(super) native_host: Option<String>,
-    /// Whether it goes on with what it has if all of them have lost their disks.
+    /// Whether the node continues with its own data if all other nodes have lost their disks.
     pub(super) accepts_loss: bool,
 }
 
@@ -72,11 +73,11 @@ pub(super) struct ClusterSetup {
 #[derive(Clone, Debug)]
 pub(super) struct HttpSetup {
     pub(super) address: SocketAddr,
-    /// Whether any free port will do where this one is taken.
+    /// Whether to use any free port if this one is taken.
     pub(super) or_any_port: bool,
-    /// Names besides those of this host under which browsers may ask for it.
+    /// Host names that browsers may use, besides those of this host.
     pub(super) names: Vec<String>,
-    /// Requests a second that each address may send; any number without it.
+    /// Maximum requests per second from each address. Unlimited if `None`.
     pub(super) rate: Option<NonZeroU32>,
 }
 
@@ -84,14 +85,14 @@ pub(super) struct HttpSetup {
 #[derive(Clone, Debug)]
 pub(super) struct KafkaSetup {
     pub(super) address: SocketAddr,
-    /// Whether any free port will do where this one is taken.
+    /// Whether to use any free port if this one is taken.
     pub(super) or_any_port: bool,
-    /// What they are told, but for the port, which is the one that it listens on in the end.
+    /// The settings advertised to clients. The port is replaced by the one that is actually bound.
     pub(super) settings: KafkaSettings,
 }
 
 impl Setup {
-    /// A node alone.
+    /// Creates the setup of a single node.
     #[must_use]
     pub const fn new(options: ServeOptions) -> Self {
         Self {
@@ -116,8 +117,8 @@ impl Setup {
         }
     }
 
-    /// The same as one of several: it listens for the others at `rpc`, and finds them where `peers` says. An entry for the node
-    /// itself is passed over, so that all nodes may have the same list. Without others it is alone until one joins it.
+    /// Makes the node part of a cluster: it listens for other nodes at `rpc` and finds them at `peers`. An entry for the node itself is
+    /// ignored, so all nodes can use the same list. Without peers, it runs alone until a node joins it.
     #[must_use]
     pub fn with_peers(self, rpc: SocketAddr, peers: Vec<PeerAddress>) -> Self {
         let cluster = ClusterSetup {
@@ -134,14 +135,14 @@ impl Setup {
         Self { cluster: Some(cluster), ..self }
     }
 
-    /// The same; on a new data directory it joins the cluster of the nodes that listen for others at these hosts and ports. Without
-    /// [`with_peers`](Self::with_peers) that says nothing.
+    /// On a new data directory, joins the cluster of the nodes at these RPC hosts and ports. Has no effect without
+    /// [`with_peers`](Self::with_peers).
     #[must_use]
     pub fn with_join(self, join: Vec<(String, u16)>) -> Self {
         Self { cluster: self.cluster.map(|cluster| ClusterSetup { join, ..cluster }), ..self }
     }
 
-    /// The same; other nodes find it at this host, if one is given. Without other nodes that says nothing.
+    /// Sets the host at which other nodes reach this one, if given. Has no effect without other nodes.
     #[must_use]
     pub fn with_rpc_host(mut self, host: Option<String>) -> Self {
         if let Some(cluster) = self.cluster.as_mut().filter(|_| host.is_some()) {
@@ -156,132 +157,130 @@ impl Setup {
         Self { cluster: self.cluster.map(|cluster| ClusterSetup { rpc_name, ..cluster }), ..self }
     }
 
-    /// The same; if so, it listens for other nodes at the port that its cluster knows, or at any where the one that it was given is taken.
+    /// Sets whether the node listens for other nodes on the port that its cluster knows, or on any port if the configured one is taken.
     #[must_use]
     pub fn with_any_rpc_port(self, or_any_port: bool) -> Self {
         Self { cluster: self.cluster.map(|cluster| ClusterSetup { or_any_port, ..cluster }), ..self }
     }
 
-    /// The same; if so, its number is the one that its data directory has, or that the cluster gives it which it joins.
+    /// Sets whether the node id comes from the data directory or is assigned by the cluster that the node joins.
     #[must_use]
     pub fn with_any_id(self, takes_any_id: bool) -> Self {
         Self { takes_any_id, ..self }
     }
 
-    /// The same in a rack: copies of a partition go to different ones.
+    /// Sets the node's rack. The replicas of a partition are placed in different racks.
     #[must_use]
     pub fn with_rack(self, rack: Option<String>) -> Self {
         Self { rack, ..self }
     }
 
-    /// The same; native clients of other nodes are told to look for this one at `host`. Without other nodes that says nothing.
+    /// Sets the `host` that other nodes advertise to native clients for this node. Has no effect without other nodes.
     #[must_use]
     pub fn with_native_host(self, host: Option<String>) -> Self {
         let native_host = host;
         Self { cluster: self.cluster.map(|cluster| ClusterSetup { native_host, ..cluster }), ..self }
     }
 
-    /// The same; each shard reads old records for other nodes that lack them at so many bytes a second. Without other nodes that
-    /// says nothing.
+    /// Sets the rate at which each shard reads old records for nodes that lack them, in bytes per second. Has no effect without other
+    /// nodes.
     #[must_use]
     pub fn with_catch_up_rate(self, bytes_per_second: u64) -> Self {
         let catch_up_rate = bytes_per_second;
         Self { cluster: self.cluster.map(|cluster| ClusterSetup { catch_up_rate, ..cluster }), ..self }
     }
 
-    /// The same; if all other nodes have lost their disks, this one goes on with what it has. Without other nodes that says nothing.
+    /// Sets whether this node continues with its own data if all other nodes have lost their disks. Has no effect without other nodes.
     #[must_use]
     pub fn with_loss_accepted(self, accepts_loss: bool) -> Self {
         Self { cluster: self.cluster.map(|cluster| ClusterSetup { accepts_loss, ..cluster }), ..self }
     }
 
-    /// The same, serving HTTP at `address`.
+    /// Serves HTTP at `address`.
     #[must_use]
     pub fn with_http(self, address: SocketAddr) -> Self {
         Self { http: Some(HttpSetup { address, or_any_port: false, names: Vec::new(), rate: None }), ..self }
     }
 
-    /// The same, serving HTTP at `address`, or at any free port of the same host where that one is taken.
+    /// Serves HTTP at `address`, or on any free port of the same host if that one is taken.
     #[must_use]
     pub fn with_http_preferably(self, address: SocketAddr) -> Self {
         Self { http: Some(HttpSetup { address, or_any_port: true, names: Vec::new(), rate: None }), ..self }
     }
 
-    /// The same; browsers may ask for its HTTP under these names, too, besides that of this host.
+    /// Allows browsers to use these host names for HTTP, besides the name of this host.
     #[must_use]
     pub fn with_http_names(self, names: Vec<String>) -> Self {
         Self { http: self.http.map(|http| HttpSetup { names, ..http }), ..self }
     }
 
-    /// The same; each address may send so many requests a second over HTTP.
+    /// Limits the HTTP requests per second from each address.
     #[must_use]
     pub fn with_http_rate(self, per_second: NonZeroU32) -> Self {
         Self { http: self.http.map(|http| HttpSetup { rate: Some(per_second), ..http }), ..self }
     }
 
-    /// The same; native and Kafka clients may have so many connections in all, and so many from one address. Other nodes and HTTP are
-    /// not counted.
+    /// Limits the native and Kafka client connections, in total and for each address. Other nodes and HTTP are not counted.
     #[must_use]
     pub fn with_connection_limits(self, of_node: Option<NonZeroU32>, of_address: Option<NonZeroU32>) -> Self {
         Self { connection_limits: ConnectionLimits { of_node, of_address }, ..self }
     }
 
-    /// The same, serving Kafka clients at `address`.
+    /// Serves Kafka clients at `address`.
     #[must_use]
     pub fn with_kafka(self, address: SocketAddr, settings: KafkaSettings) -> Self {
         Self { kafka: Some(KafkaSetup { address, or_any_port: false, settings }), ..self }
     }
 
-    /// The same, serving them at `address`, or at any free port of the same host where that one is taken.
+    /// Serves Kafka clients at `address`, or on any free port of the same host if that one is taken.
     #[must_use]
     pub fn with_kafka_preferably(self, address: SocketAddr, settings: KafkaSettings) -> Self {
         Self { kafka: Some(KafkaSetup { address, or_any_port: true, settings }), ..self }
     }
 
-    /// The same, coordinating consumer groups by these settings instead of the defaults.
+    /// Coordinates consumer groups with these settings instead of the defaults.
     #[must_use]
     pub fn with_groups(self, settings: GroupSettings) -> Self {
         Self { groups: Some(settings), ..self }
     }
 
-    /// Lets producers ask for transaction timeouts up to this one instead of 15 minutes (`transaction.max.timeout.ms`).
+    /// Lets producers request transaction timeouts up to this one instead of 15 minutes (`transaction.max.timeout.ms`).
     #[must_use]
     pub fn with_transaction_timeout_max(self, transaction_timeout_max: Duration) -> Self {
         Self { transaction_timeout_max, ..self }
     }
 
-    /// The same on that driver. Without one it runs on io_uring where that can be had, and else on epoll.
+    /// Sets the IO driver. By default the node uses io_uring where available, and epoll otherwise.
     #[must_use]
     pub fn with_driver(self, driver: Option<Driver>) -> Self {
         Self { driver, ..self }
     }
 
-    /// The same with TLS: its ports for native clients, HTTP and other nodes take it, too.
+    /// Enables TLS, including on the ports for native clients, HTTP and other nodes.
     #[must_use]
     pub fn with_tls(self, settings: TlsSettings) -> Self {
         Self { tls: Some(settings), ..self }
     }
 
-    /// The same; it sends spans of sampled records to that collector.
+    /// Exports spans of sampled records to a collector.
     #[must_use]
     pub fn with_traces(self, settings: TraceSettings) -> Self {
         Self { traces: Some(settings), ..self }
     }
 
-    /// The same; its clients can log in, or have to.
+    /// Sets whether clients can or must authenticate.
     #[must_use]
     pub fn with_logins(self, logins: Demand) -> Self {
         Self { logins, ..self }
     }
 
-    /// With `--auth-bypass` set to `bypasses_auth`. The caller has checked that clients can connect on loopback only.
+    /// Sets `--auth-bypass`. The caller has checked that clients can connect on loopback only.
     #[must_use]
     pub fn with_auth_bypass(self, bypasses_auth: bool) -> Self {
         Self { bypasses_auth, ..self }
     }
 
-    /// The same; Kafka clients have to log in again after this time, if there is one. Some try all the time where it is shorter than a
-    /// minute.
+    /// Makes Kafka clients reauthenticate after this time, if set. Below a minute, some clients reauthenticate constantly.
     #[must_use]
     pub fn with_login_lifetime(self, login_lifetime: Option<Duration>) -> Self {
         Self { login_lifetime, ..self }
@@ -294,25 +293,25 @@ impl Setup {
         Self { hot_share: Some(hot_share), ..self }
     }
 
-    /// The same; who shows a certificate is the user that these rules make of its name. Clients show one where [`TlsSettings`] have
-    /// authorities for them, and need no other login then.
+    /// Sets the rules that map a client certificate's name to a user. Clients present a certificate if [`TlsSettings`] has client
+    /// authorities, and then need no other login.
     #[must_use]
     pub fn with_user_rules(self, user_rules: UserRules) -> Self {
         Self { user_rules: Some(user_rules), ..self }
     }
 
-    /// The same, serving Kafka clients with TLS at `address`, or at any free port of the same host where that one is taken and
-    /// `or_any_port`. Without [`with_tls`](Self::with_tls) that says nothing.
+    /// Serves Kafka clients with TLS at `address`, or, with `or_any_port`, on any free port of the same host if that one is taken. Has no
+    /// effect without [`with_tls`](Self::with_tls).
     #[must_use]
     pub fn with_kafka_tls(self, address: SocketAddr, or_any_port: bool, settings: KafkaSettings) -> Self {
         Self { kafka_tls: Some(KafkaSetup { address, or_any_port, settings }), ..self }
     }
 
-    /// What Kafka clients are told, once it is known where they connect.
+    /// Returns the settings advertised to Kafka clients, once the ports are bound.
     pub(super) fn kafka_settings(&self, addresses: &Addresses) -> KafkaSettings {
         let port = |address: Option<SocketAddr>| address.map_or(0, |address| address.port());
         let tls = self.kafka_tls.as_ref().filter(|_| addresses.kafka_tls.is_some());
-        // What is the same for both stands with either of them.
+        // The settings common to both listeners can be taken from either.
         let told = self.kafka.as_ref().or(tls).map(|kafka| kafka.settings.clone()).unwrap_or_default();
         let listening = |address: Option<SocketAddr>, mut settings: KafkaSettings| {
             let bound_host = address
@@ -328,10 +327,10 @@ impl Setup {
         settings
     }
 
-    /// Runs the broker until a signal tells it to stop.
+    /// Runs the broker until a signal stops it.
     ///
     /// # Errors
-    /// When it cannot start or go on; each says what to do about it.
+    /// Returns an error, including a remedy, if the broker cannot start or continue.
     pub fn serve(&self) -> Result<(), ServeError> {
         let started = now();
         run(self, &logins::draw_voucher()?, StopRequests::signals, |addresses, driver| {
@@ -339,10 +338,10 @@ impl Setup {
         })
     }
 
-    /// Starts the broker beside what else this process does, and waits until it serves.
+    /// Starts the broker embedded in this process, and waits until it serves.
     ///
     /// # Errors
-    /// When it cannot start; each says what to do about it.
+    /// Returns an error, including a remedy, if the broker cannot start.
     pub fn start(self) -> Result<Beside, ServeError> {
         Beside::start_setup(self)
     }

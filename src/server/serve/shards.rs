@@ -1,4 +1,4 @@
-//! The threads of a node's shards, as the main thread sees them.
+//! Spawns and supervises the shard threads from the main thread.
 
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
@@ -30,39 +30,39 @@ use super::driver::Choice;
 use super::membership::Among;
 use super::{Driver, ServeError};
 
-/// Everything that one shard's thread is given.
+/// The inputs of one shard's thread.
 pub(super) struct Shard {
     pub(super) host: HostConfig,
     pub(super) kafka: KafkaSettings,
-    /// Where clients belong that come to the wrong port.
+    /// The ports to point out to clients that connect to the wrong one.
     pub(super) client_ports: ClientPorts,
     pub(super) groups: GroupSettings,
     pub(super) transaction_timeout_max: Duration,
-    /// With other nodes, if it listens for any.
+    /// The links to other nodes, if the node listens for any.
     pub(super) links: Option<Links>,
     pub(super) among: Among,
-    /// Where logs of former starts end.
+    /// The history of previous runs, including where their logs end.
     pub(super) history: StartHistory,
     pub(super) data_directory: OwnedFd,
-    /// How it encrypts, if it does.
+    /// The TLS configuration, if any.
     pub(super) encryption: Option<TlsConfig>,
-    /// How its clients log in.
+    /// The client authentication state.
     pub(super) logins: Logins,
-    /// How that for TLS stands, if there is one.
+    /// The status of the TLS certificate, if there is one.
     pub(super) certificate: Option<Standing>,
-    /// Room is kept there.
+    /// Whether disk space is reserved in the data directory.
     pub(super) keeps_room: bool,
     pub(super) hot_share: Option<u8>,
-    /// The same, from the root of the filesystem.
+    /// The absolute path of the data directory.
     pub(super) data_path: PathBuf,
     pub(super) driver: Choice,
     pub(super) direct_io: bool,
     pub(super) files: FileShare,
-    /// Where all shards count their clients.
+    /// The client connection counts, shared by all shards.
     pub(super) seats: Arc<Seats>,
-    /// Where its spans go, if it makes any.
+    /// The destination of the shard's spans, if tracing is enabled.
     pub(super) traces: Option<Outlet>,
-    /// When the broker wrote last before this start.
+    /// When the broker last wrote before this run.
     pub(super) last_seen: Option<TimestampMs>,
     pub(super) core: Option<usize>,
     pub(super) spin: Duration,
@@ -72,18 +72,18 @@ pub(super) struct Shard {
     pub(super) rendezvous: Arc<Rendezvous>,
 }
 
-/// What becomes of a shard.
+/// A lifecycle event of a shard.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum ShardEvent {
-    /// It serves.
+    /// The shard is serving.
     Listening,
-    /// Its thread has ended.
+    /// The shard's thread has exited.
     Ended(usize),
 }
 
 type Outcome = Result<Ended, RunError<std::convert::Infallible>>;
 
-/// The threads.
+/// The shard threads.
 pub(super) struct Shards {
     threads: Vec<Option<JoinHandle<Outcome>>>,
     doorbells: Vec<Doorbell>,
@@ -97,7 +97,7 @@ impl Shards {
         let spawn = |(number, shard): (usize, Shard)| {
             let events = sender.clone();
             let thread = Builder::new().name(format!("shard-{number}")).spawn(move || {
-                // Dropped last, also by a panic: the main thread hears of every end.
+                // Dropped last, even on a panic, so that the main thread learns of every exit.
                 let end = TellEnd { number, events };
                 run_shard(shard, &end.events)
             });
@@ -112,7 +112,7 @@ impl Shards {
     }
 
     pub(super) async fn next_event(&mut self) -> ShardEvent {
-        // The channel closes only after every thread has told its end, and nobody asks after that.
+        // The channel closes only after every thread has reported its exit, and this is not called after that.
         self.events.recv().await.expect("a shard ends only once")
     }
 
@@ -120,7 +120,7 @@ impl Shards {
         self.doorbells.iter().for_each(Doorbell::request_shutdown);
     }
 
-    /// Whether a shard that ended did so as asked.
+    /// Checks that a shard that exited did so on request.
     pub(super) fn check_ended(&mut self, shard: usize) -> Result<(), ServeError> {
         match self.join(shard) {
             Some(Ok(Ended { reason: StopReason::Shutdown, counters })) => {
@@ -136,7 +136,8 @@ impl Shards {
         }
     }
 
-    /// Why a shard ended before it served. The first that failed knows more than those that ended because of it.
+    /// Returns why a shard exited before it served. Prefers the error of the shard that failed first to those of shards that exited because
+    /// of it.
     pub(super) fn why_ended(&mut self, shard: usize) -> ServeError {
         let mut reason = self.check_ended(shard).err().unwrap_or(ServeError::ShardPanicked(shard));
         for other in 0..self.threads.len() {
@@ -161,7 +162,7 @@ struct TellEnd {
 
 impl Drop for TellEnd {
     fn drop(&mut self) {
-        // Nobody listens any more when the process is ending anyway.
+        // The receiver is gone if the process is exiting anyway.
         let _ = self.events.send(ShardEvent::Ended(self.number));
     }
 }

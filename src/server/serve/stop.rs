@@ -1,4 +1,4 @@
-//! Who asks a broker to stop: signals of its process, or what else runs in it.
+//! Receives requests to stop a broker, from signals or from other code in the process.
 
 use std::io;
 
@@ -7,25 +7,25 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tracing::info;
 
-/// A request.
+/// A request to stop.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum StopRequest {
-    /// Finish what was accepted.
+    /// Finish the accepted requests, then stop.
     Terminate,
-    /// The same; a second one is from somebody who does not want to wait for it.
+    /// Like `Terminate`, but a second interrupt stops without waiting.
     Interrupt,
 }
 
-/// Where they come from.
+/// The source of stop requests.
 pub(super) enum StopRequests {
     /// SIGTERM, SIGINT, and SIGHUP unless the process ignores it.
     Signals { terminate: Signal, interrupt: Signal, hang_up: Option<Signal> },
-    /// Whoever holds the other end.
+    /// A channel from the embedding code.
     Channel(UnboundedReceiver<StopRequest>),
 }
 
 impl StopRequests {
-    /// Catches the signals from now on; must be called within a runtime.
+    /// Installs the signal handlers. Must be called within a runtime.
     pub(super) fn signals() -> io::Result<Self> {
         Ok(Self::Signals {
             terminate: signal(SignalKind::terminate())?,
@@ -47,7 +47,7 @@ impl StopRequests {
             },
             Self::Channel(requests) => match requests.recv().await {
                 Some(request) => request,
-                // Nobody is left who could have another one.
+                // No sender is left, so no request can arrive.
                 None => std::future::pending().await,
             },
         }

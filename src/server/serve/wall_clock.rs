@@ -1,4 +1,4 @@
-//! Hears of it when somebody sets the wall clock: the broker itself goes by another one, but times of records do not.
+//! Detects jumps of the wall clock. The broker itself uses a monotonic clock, but record timestamps do not.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -16,10 +16,10 @@ use rustix::time::{
 use tokio::net::unix::pipe;
 use tracing::warn;
 
-/// What time services put right by the way.
+/// Smaller jumps are routine corrections by time services.
 const JUMP_MIN: Duration = Duration::from_secs(60);
 
-/// How far the wall clock is ahead of the clock that nobody sets.
+/// How far the wall clock is ahead of the monotonic clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Lead {
     seconds: i64,
@@ -27,12 +27,12 @@ struct Lead {
 
 impl Lead {
     fn now() -> Self {
-        // Goes on while the host sleeps, as the wall clock does.
+        // This clock advances during suspend, as the wall clock does.
         let steady = clock_gettime(ClockId::Boottime).tv_sec;
         Self { seconds: clock_gettime(ClockId::Realtime).tv_sec - steady }
     }
 
-    /// What to say where the clock was set by much since `before`.
+    /// Returns a warning if the clock has jumped significantly since `before`.
     fn jump_since(self, before: Self) -> Option<String> {
         let seconds = self.seconds.saturating_sub(before.seconds);
         let far = Duration::from_secs(seconds.unsigned_abs());
@@ -54,7 +54,7 @@ impl Lead {
     }
 }
 
-/// When a broker wrote last to its log in `data_dir`, by the clock of then; none if there is no log.
+/// Returns when a broker last wrote to its log in `data_dir`, by the wall clock at that time, or `None` if there is no log.
 pub(super) fn last_written(data_dir: &Path) -> Option<TimestampMs> {
     let files = std::fs::read_dir(data_dir.join(LOG_DIRECTORY)).ok()?;
     let written = files.filter_map(|file| file.ok()?.metadata().ok()?.modified().ok());
@@ -62,12 +62,12 @@ pub(super) fn last_written(data_dir: &Path) -> Option<TimestampMs> {
     Some(TimestampMs(i64::try_from(since.as_millis()).ok()?))
 }
 
-/// Tells of every jump of the wall clock; never ends. Costs nothing while there is none: the kernel wakes who waits.
+/// Logs every jump of the wall clock, forever. It does not poll: the kernel wakes the task.
 pub(super) async fn tell_of_jumps() -> Infallible {
     let watched = match watch() {
         Ok(watched) => watched,
         Err(error) => {
-            tracing::debug!(%error, "jumps of the wall clock are not told");
+            tracing::debug!(%error, "jumps of the wall clock are not reported");
             return pending().await;
         }
     };
@@ -89,14 +89,14 @@ pub(super) async fn tell_of_jumps() -> Infallible {
     }
 }
 
-/// A timer that never comes to its end, and is cancelled whenever the clock is set (timerfd_create(2)).
+/// Creates a timer that never expires and is cancelled whenever the clock is set (timerfd_create(2)).
 fn watch() -> io::Result<pipe::Receiver> {
     let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
     let timer = timerfd_create(TimerfdClockId::Realtime, flags)?;
     let never = Timespec { tv_sec: i64::from(u32::MAX), tv_nsec: 0 };
     let once = Itimerspec { it_interval: Timespec { tv_sec: 0, tv_nsec: 0 }, it_value: never };
     timerfd_settime(&timer, TimerfdTimerFlags::ABSTIME | TimerfdTimerFlags::CANCEL_ON_SET, &once)?;
-    // It is read as the end of a pipe is.
+    // A timerfd can be read like a pipe.
     pipe::Receiver::from_owned_fd_unchecked(timer)
 }
 

@@ -1,11 +1,11 @@
 //! The signal dispositions that this process has inherited.
 
-/// Whether this process ignores SIGHUP, as under nohup(1): then it shall outlive its terminal.
+/// Returns whether this process ignores SIGHUP, as under nohup(1), and so should outlive its terminal.
 pub fn ignores_hang_up() -> bool {
     is_hang_up_ignored(&std::fs::read_to_string("/proc/self/status").unwrap_or_default())
 }
 
-/// The same by its `status` of proc(5): a mask in which signal 1 is the lowest bit.
+/// Returns whether SIGHUP is ignored according to `status` from proc(5), where signal 1 is the mask's lowest bit.
 fn is_hang_up_ignored(status: &str) -> bool {
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).is_some_and(|mask| mask & 1 == 1)

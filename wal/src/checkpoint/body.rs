@@ -16,7 +16,7 @@ pub(super) fn encode(checkpoint: &Checkpoint, out: &mut Vec<u8>) {
     }
 }
 
-/// `None` when the count or the order contradicts the bytes.
+/// Decodes a body. Returns `None` if the count does not match the bytes or the logs are out of order.
 pub(super) fn decode(write_number: u64, body: &[u8]) -> Option<Checkpoint> {
     let mut reader = Reader::new(body);
     let oldest_generation = Generation(reader.u32()?);
@@ -25,7 +25,7 @@ pub(super) fn decode(write_number: u64, body: &[u8]) -> Option<Checkpoint> {
     (reader.is_empty() && is_in_order(&checkpoint)).then_some(checkpoint)
 }
 
-/// Whether the logs are in their order.
+/// Returns whether the logs are strictly ordered by generation and log.
 pub(super) fn is_in_order(checkpoint: &Checkpoint) -> bool {
     checkpoint.logs.is_sorted_by(|a, b| (a.generation, a.log) < (b.generation, b.log))
 }

@@ -1,9 +1,9 @@
-//! The checkpoint: which logs of former generations are still needed, and where they end.
+//! The checkpoint, which records the logs of previous generations that are still needed, and where they end.
 //!
-//! Of partitions it says nothing: what is settled of them stands in the logs themselves.
+//! It holds nothing about partitions: their flushed state is in the logs themselves.
 //!
-//! Two slots of equal size, given when the file is created, are written in turn; a write cut short leaves the other. A
-//! slot is a 32-byte header and a body, integers little endian:
+//! Two slots of equal size, fixed when the file is created, are written alternately, so that a torn write leaves the other intact. A slot
+//! is a 32-byte header and a body. Integers are little endian:
 //!
 //! | bytes | field | bytes | field |
 //! |---|---|---|---|
@@ -26,28 +26,27 @@ const MAGIC: [u8; 8] = *b"RMCHECKP";
 const CRC_PLACE: usize = 12;
 const HEADER_BYTES: usize = 32;
 
-/// Which logs a start needs, and where those that were served end. View: node.
+/// The logs that recovery needs, and the ends of those that have been served. View: node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Checkpoint {
     /// Number of this write; its parity is the slot.
     pub write_number: u64,
-    /// Logs of generations below this one are not needed any more: all that they hold is settled, or stands in a later
-    /// log again. Their files may be deleted without a look into them, in any order.
+    /// Logs of generations below this one are no longer needed: everything in them has been flushed or relogged. Their files may be deleted
+    /// unread, in any order.
     pub oldest_generation: Generation,
-    /// The logs of former generations that are still needed, ordered by generation and log.
+    /// The logs of previous generations that are still needed, ordered by generation and log.
     pub logs: Vec<LogExtent>,
 }
 
-/// Where a log of a former generation ends.
+/// The end of a log of a previous generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogExtent {
-    /// The log's generation; below [`Checkpoint::oldest_generation`] for a rotten log that is kept only for whoever
-    /// repairs it.
+    /// The log's generation. It is below [`Checkpoint::oldest_generation`] for a corrupt log that is kept only for manual repair.
     pub generation: Generation,
     /// The log.
     pub log: LogId,
-    /// The last group, once the generation is over. What it holds has been served since, so damage up to here is rot,
-    /// never a torn tail. [`Sequence::ZERO`] for a log that may still grow.
+    /// The last commit group, once the generation is over. Its data has been served since, so damage up to here is corruption, never a torn
+    /// tail. [`Sequence::ZERO`] for a log that may still grow.
     pub last: Sequence,
 }
 
@@ -64,26 +63,26 @@ impl Checkpoint {
         1 - self.slot()
     }
 
-    /// The bytes of [`Self::slot`], zero-padded to `slot_bytes`.
+    /// Encodes the checkpoint as the contents of [`Self::slot`], zero-padded to `slot_bytes`.
     ///
     /// # Errors
-    /// When they do not fit.
+    /// Returns an error if the checkpoint does not fit.
     ///
     /// # Panics
-    /// When `slot_bytes` is not a whole number of blocks, or the logs are not in order.
+    /// Panics if `slot_bytes` is not a whole number of blocks, or the logs are not in order.
     pub fn encode(&self, slot_bytes: usize) -> Result<Vec<u8>, SlotTooSmall> {
         let mut bytes = self.encode_used(slot_bytes)?;
         bytes.resize(slot_bytes, 0);
         Ok(bytes)
     }
 
-    /// The same without the blocks behind those that are used. Whatever stands there is never read.
+    /// Like `encode`, but omits the unused trailing blocks, which are never read.
     ///
     /// # Errors
-    /// When they do not fit.
+    /// Returns an error if the checkpoint does not fit.
     ///
     /// # Panics
-    /// When `slot_bytes` is not a whole number of blocks, or the logs are not in order.
+    /// Panics if `slot_bytes` is not a whole number of blocks, or the logs are not in order.
     pub fn encode_used(&self, slot_bytes: usize) -> Result<Vec<u8>, SlotTooSmall> {
         assert!(is_whole_blocks(slot_bytes as u64), "a slot is whole blocks");
         assert!(body::is_in_order(self), "logs of the checkpoint are not in order");
@@ -102,12 +101,12 @@ impl Checkpoint {
     }
 }
 
-/// A checkpoint does not fit its slot: the file must be created again, larger.
+/// A checkpoint does not fit its slot, so the file must be recreated with larger slots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SlotTooSmall {
-    /// Bytes that it takes.
+    /// The size of the checkpoint.
     pub needed_bytes: usize,
-    /// Bytes that there are.
+    /// The size of the slot.
     pub slot_bytes: usize,
 }
 
@@ -119,16 +118,16 @@ impl fmt::Display for SlotTooSmall {
 
 impl core::error::Error for SlotTooSmall {}
 
-/// Why there is no checkpoint that can be used.
+/// The reason why there is no usable checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CheckpointError {
     /// Nothing was ever written: both slots are zero.
     Empty,
-    /// Something else than a checkpoint was written.
+    /// The file holds something other than a checkpoint.
     WrongMagic,
     /// Neither slot is intact.
     Damaged,
-    /// A slot is intact but its list contradicts itself: a bug of the writer.
+    /// A slot is intact but its list is inconsistent, which is a bug in the writer.
     Malformed,
     /// A newer version of the program has written a slot.
     NewerFormat {
@@ -153,10 +152,10 @@ impl fmt::Display for CheckpointError {
 
 impl core::error::Error for CheckpointError {}
 
-/// The newest intact checkpoint of the two slots, as they were read.
+/// Returns the newest intact checkpoint of the two slots.
 ///
 /// # Errors
-/// When neither slot can be used, a newer version has written either, or one is intact and malformed.
+/// Returns an error if neither slot is usable, a newer version has written either, or one is intact but malformed.
 pub fn choose(slot_a: &[u8], slot_b: &[u8]) -> Result<Checkpoint, CheckpointError> {
     use CheckpointError::{Damaged, Empty, Malformed, NewerFormat, WrongMagic};
     match (decode(slot_a, 0), decode(slot_b, 1)) {
@@ -170,11 +169,10 @@ pub fn choose(slot_a: &[u8], slot_b: &[u8]) -> Result<Checkpoint, CheckpointErro
     }
 }
 
-/// The checkpoint in slot `slot`, 0 or 1, as it was read. One that is damaged is what a write cut short leaves, or rot: only
-/// [`choose`] says what that means.
+/// Decodes the checkpoint in slot `slot`, 0 or 1. Damage may be a torn write or corruption; only [`choose`] decides what it means.
 ///
 /// # Errors
-/// When the slot cannot be used.
+/// Returns an error if the slot is unusable.
 pub fn decode(bytes: &[u8], slot: usize) -> Result<Checkpoint, CheckpointError> {
     if is_zero(bytes) {
         return Err(CheckpointError::Empty);
@@ -196,11 +194,11 @@ pub fn decode(bytes: &[u8], slot: usize) -> Result<Checkpoint, CheckpointError> 
     }
     let write_number = u64_at(bytes, 16);
     let checkpoint = body::decode(write_number, &bytes[HEADER_BYTES..]).ok_or(CheckpointError::Malformed)?;
-    // Intact but in the other's place: the disk has put the write where it does not belong.
+    // An intact checkpoint in the wrong slot means that the disk misdirected a write.
     if checkpoint.slot() == slot { Ok(checkpoint) } else { Err(CheckpointError::Damaged) }
 }
 
-/// The CRC of header and body, all but the CRC's own bytes.
+/// Returns the CRC of header and body, excluding the CRC field.
 fn crc(bytes: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&bytes[..CRC_PLACE]), &bytes[CRC_PLACE + 4..])
 }

@@ -1,11 +1,11 @@
-//! The limits of one log, and how they must relate.
+//! The limits of one log, and the constraints between them.
 
 use core::time::Duration;
 
 use crate::block::{BLOCK_BYTES, is_whole_blocks};
 use crate::group::{Generation, LogId, LogSalt, group_bytes};
 
-/// How one log is written.
+/// The configuration of one log.
 #[derive(Clone, Debug)]
 pub struct GroupCommitConfig {
     /// The node's current generation.
@@ -14,29 +14,29 @@ pub struct GroupCommitConfig {
     pub log: LogId,
     /// The data directory's secret.
     pub salt: LogSalt,
-    /// Bytes after which a group takes no further entry, padding included.
+    /// Maximum size of a group in bytes, including padding.
     pub group_bytes_max: usize,
-    /// The largest batch that is taken; one that does not fit an ordinary group gets a group of its own.
+    /// Maximum size of a batch. One that does not fit an ordinary group gets a group of its own.
     pub entry_bytes_max: usize,
-    /// K: groups handed out and not yet passed by the mark.
+    /// K: the maximum number of groups handed out and not yet passed by the durable LSN.
     pub groups_in_flight_max: usize,
-    /// Bytes of memory allocated at a time, or four times as many for large entries; groups are carved from it.
+    /// Size of the allocations from which groups are carved. Large entries get four times as much.
     pub chunk_bytes: usize,
-    /// How long nothing must have been going on before a mark-only group closes the gap.
+    /// How long the log must be idle before a mark-only group records the durable LSN.
     pub mark_delay: Duration,
-    /// Bytes of the log's first file: small, because a start waits for it.
+    /// Size of the log's first file. It is small because startup waits for it.
     pub first_file_bytes: u64,
     /// Bytes of every later file.
     pub file_bytes: u64,
-    /// Bytes of all files together beyond which no further one is asked for: appends gather then, until files have been
-    /// deleted. The owner must see to that while there is room for what it logs to that end. A log that is being closed
-    /// goes beyond, so that what it took is written.
+    /// Total file size beyond which no further file is requested. Appends then accumulate until files are deleted, which the owner must
+    /// initiate while there is still space for the entries it needs for that. A closing log exceeds the limit, so that everything it
+    /// accepted is written.
     pub log_bytes_max: u64,
 }
 
 impl GroupCommitConfig {
-    /// The defaults for one log: groups of up to 1 MiB, 4 in flight, files of 8 and then 64 MiB,
-    /// 1 GiB of them.
+    /// Returns the defaults for one log: groups of up to 1 MiB, 4 in flight, a first file of 8 MiB and later ones of 64 MiB, and 1 GiB in
+    /// total.
     #[must_use]
     pub const fn new(generation: Generation, log: LogId, salt: LogSalt) -> Self {
         Self {

@@ -1,4 +1,4 @@
-//! What is appended to a log besides batches, and why it is not taken.
+//! Log entries other than batches, append options, and the reasons for refusing an entry.
 
 use core::fmt;
 
@@ -6,17 +6,17 @@ use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, TimestampMs};
 
 use crate::group::{EntryHead, EntryKind};
 
-/// What an entry without bytes does to its partition.
+/// A change to a partition that is logged as an entry without a payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PartitionChange {
-    /// The partition ends here; what stood behind is void.
+    /// The partition ends at this offset, and later records are void.
     Truncate {
         /// The new end.
         offset: Offset,
-        /// The leader epoch that decided so.
+        /// The leader epoch in which the truncation was decided.
         leader_epoch: LeaderEpoch,
     },
-    /// The partition starts here; what stood before may be deleted.
+    /// The partition starts at this offset, and earlier records may be deleted.
     LogStart {
         /// The new start.
         offset: Offset,
@@ -25,53 +25,53 @@ pub enum PartitionChange {
     PartitionDrop,
     /// This replica votes.
     Vote {
-        /// In this epoch.
+        /// The epoch of the vote.
         epoch: LeaderEpoch,
-        /// For this node, or for nobody.
+        /// The node voted for, if any.
         candidate: Option<NodeId>,
     },
     /// The partition ends at this position; later records and later epochs are void.
     Cut {
-        /// The new end,
+        /// The new end.
         offset: Offset,
-        /// within this epoch.
+        /// The epoch that the new end belongs to.
         epoch: LeaderEpoch,
     },
 }
 
-/// How a batch is appended, apart from where.
+/// Options for appending a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AppendOptions {
-    /// The time that all records of the copy are given; costs another pass over it for the checksum.
+    /// The timestamp to give all records of the appended batch. Costs another pass over it for the checksum.
     pub append_time: Option<TimestampMs>,
-    /// With a bound the batch counts as stored once it is written, and the sync may come later.
+    /// With a bound, the batch counts as stored once it is written, and the sync may come later.
     pub flush: Option<FlushBound>,
 }
 
-/// How much of what counts as stored may wait for a sync: a loss of power takes that at most.
+/// Limits how much stored data may be unsynced. A power failure loses at most that much.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FlushBound {
-    /// Fewer records than that, of all partitions of the log together.
+    /// Fewer than this many records may be unsynced, over all partitions of the log.
     pub records: u64,
-    /// A sync begins at the latest that long after the write, in nanoseconds.
+    /// Maximum time from the write to the start of a sync, in nanoseconds.
     pub within_ns: u64,
 }
 
 impl FlushBound {
-    /// What keeps both.
+    /// Returns the bound that satisfies both.
     pub(super) fn min(self, other: Self) -> Self {
         Self { records: self.records.min(other.records), within_ns: self.within_ns.min(other.within_ns) }
     }
 }
 
-/// Why an entry was not taken; nothing of it is in the log.
+/// The reason why an entry was refused. Nothing of it is in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refused {
-    /// A write failed: the log takes nothing more, the node must stop.
+    /// A write failed. The log accepts nothing more, and the node must stop.
     Poisoned,
     /// The log is being closed.
     Closed,
-    /// The entry is larger than the log takes.
+    /// The entry exceeds the log's size limit for entries.
     TooLarge {
         /// Its size in bytes.
         bytes: usize,
@@ -94,7 +94,7 @@ impl fmt::Display for Refused {
 
 impl core::error::Error for Refused {}
 
-/// A head that still lacks the place of its bytes, of an entry without records.
+/// Returns the head of an entry without records, with position, length and CRC still unset.
 pub(super) const fn bare_head(
     kind: EntryKind,
     partition: PartitionId,

@@ -1,12 +1,12 @@
-//! Which log file a group goes to, when the next file must be prepared, and which files nobody needs any more.
+//! Assigns commit groups to log files, requests new files in time, and tracks which files are no longer needed.
 
 use std::collections::VecDeque;
 
 use crate::block::is_whole_blocks;
 use crate::group::Sequence;
 
-/// A file that the owner should provide, written to its end and synced, with its directory, before it is reported ready:
-/// a new one of zeroes, or one that this log has used before, with all that it holds.
+/// A request for a log file. The owner reports it ready once it is fully written and synced with its directory. It may be a new zero-filled
+/// file, or one that this log has used before, with its old contents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PrepareFile {
     /// Its number within the log.
@@ -15,26 +15,26 @@ pub struct PrepareFile {
     pub bytes: u64,
 }
 
-/// The files of one log: groups lie back to back in one, and one that does not fit moves to the next.
+/// The files of one log. Groups are stored back to back, and one that does not fit goes into the next file.
 ///
-/// At most one file is being prepared at a time. Once a group stands in the one in use, the next is made ready ahead of
-/// it; a start that writes nothing makes only the first.
+/// At most one file is prepared at a time. The next file is prepared once the current one holds a group, so a run that writes nothing
+/// creates only the first.
 #[derive(Debug)]
 pub(super) struct LogFiles {
     first_file_bytes: u64,
     file_bytes: u64,
     log_bytes_max: u64,
-    /// Added to that limit for the time being.
+    /// A temporary addition to `log_bytes_max`.
     extra_bytes: u64,
-    /// A group that waits gets a file beyond that.
+    /// Whether a waiting group may get a file beyond the limit.
     may_exceed: bool,
-    /// The file in use is the last; those before it take no further group.
+    /// The files used so far. The last is the current one; the others take no more groups.
     used: VecDeque<UsedFile>,
-    /// Where the next group starts in the file in use.
+    /// Where the next group starts in the current file.
     position: u64,
-    /// The file ready behind it.
+    /// The next file, if it is ready.
     ahead: Option<PrepareFile>,
-    /// The next file to ask for.
+    /// The number of the next file to request.
     number_next: u32,
     preparing: Option<PrepareFile>,
 }
@@ -42,7 +42,7 @@ pub(super) struct LogFiles {
 #[derive(Debug)]
 struct UsedFile {
     file: PrepareFile,
-    /// The first group in it; none if none fitted, or none came yet.
+    /// The file's first group, or `None` if none has fitted or arrived yet.
     first: Option<Sequence>,
 }
 
@@ -73,7 +73,7 @@ impl LogFiles {
         self.log_bytes_max.saturating_add(self.extra_bytes)
     }
 
-    /// Bytes of all files that exist or are being made.
+    /// Returns the total size of the files that exist or are being prepared.
     pub(super) fn live_bytes(&self) -> u64 {
         let used = self.used.iter().map(|used| &used.file);
         used.chain(&self.ahead).chain(&self.preparing).map(|file| file.bytes).sum()
@@ -86,47 +86,47 @@ impl LogFiles {
         self.room() + coming + allowed / self.file_bytes * self.file_bytes
     }
 
-    /// Bytes that groups can still take if no file is made any more.
+    /// Returns the bytes that groups can still take without another file.
     pub(super) fn ready_bytes(&self) -> u64 {
         self.room() + self.ahead.map_or(0, |file| file.bytes)
     }
 
-    /// Of the file being prepared: twice the part that is used of the file in use, and all if there is none.
+    /// Returns how much of the file being prepared should be written: twice the used fraction of the current file, or all if there is none.
     pub(super) fn prepared_bytes_wanted(&self) -> u64 {
         let (Some(used), Some(preparing)) = (self.used.back(), self.preparing) else { return u64::MAX };
         let part = u128::from(preparing.bytes) * 2 * u128::from(self.position) / u128::from(used.file.bytes);
         u64::try_from(part).unwrap_or(u64::MAX)
     }
 
-    /// The oldest file that holds a group at or after `needed`, or the file in use.
+    /// Returns the oldest file that holds a group at or after `needed`, or the current file.
     pub(super) fn first_from(&self, needed: Sequence) -> u32 {
-        // The last file that begins at or before it holds it; if none does, the oldest with a group is behind it.
+        // The last file that begins at or before `needed` holds it. If there is none, the oldest file with a group begins after it.
         let begins_by = |used: &&UsedFile| used.first.is_some_and(|first| first <= needed);
         let holder = self.used.iter().rfind(begins_by);
         let found = holder.or_else(|| self.used.iter().find(|used| used.first.is_some()));
         found.or(self.used.back()).map_or(0, |used| used.file.number)
     }
 
-    /// Files before number `first_file` are gone.
+    /// Forgets the files before number `first_file`.
     pub(super) fn forget_before(&mut self, first_file: u32) {
         let in_use = self.used.back().map_or(0, |used| used.file.number);
         assert!(first_file <= in_use, "log file {in_use} is in use and was deleted");
         while self.used.pop_front_if(|used| used.file.number < first_file).is_some() {}
     }
 
-    /// From now on files are asked for however many there are.
+    /// Removes the limit on the total file size.
     pub(super) fn lift_limit(&mut self) {
         self.log_bytes_max = u64::MAX;
     }
 
-    /// Whether a group that fits no file gets another one although there are as many as there may be.
+    /// Sets whether a group that fits no file gets another one although the limit is reached.
     pub(super) fn let_exceed(&mut self, may_exceed: bool) {
         self.may_exceed = may_exceed;
     }
 
-    /// The next file to prepare; `waiting_bytes` is the size of the group that waits to be placed, 0 if none does.
+    /// Returns the next file to prepare. `waiting_bytes` is the size of the group that waits to be placed, or 0.
     pub(super) fn poll_prepare(&mut self, waiting_bytes: usize) -> Option<PrepareFile> {
-        // Where a first file had to do with less room than it was to have, it is found out at once whether there is more.
+        // If the first file is smaller than requested, request the next immediately to find out whether there is more space.
         let is_enough = self.used.back().is_some_and(|used| {
             let is_whole = used.file.bytes >= self.first_file_bytes;
             self.position == 0 && is_whole && waiting_bytes as u64 <= used.file.bytes
@@ -166,10 +166,10 @@ impl LogFiles {
         length <= self.room() || self.ahead.is_some_and(|file| length <= file.bytes)
     }
 
-    /// Where the next group, of `length` bytes, goes: file number and position in bytes.
+    /// Assigns the next group, of `length` bytes, its file number and byte position.
     ///
     /// # Panics
-    /// Unless [`Self::has_room`] for it.
+    /// Panics unless [`Self::has_room`] is true for it.
     pub(super) fn place(&mut self, sequence: Sequence, length: usize) -> (u32, u64) {
         let length = length as u64;
         if length > self.room() {
@@ -184,7 +184,7 @@ impl LogFiles {
         placed
     }
 
-    /// The next group goes to the file that is ready ahead. False where there is none, or nothing to be left.
+    /// Makes the next group go into the next file. Returns false if that is not ready, or the current file is empty or full.
     pub(super) fn leave(&mut self) -> bool {
         // Replay looks for the next group in the next file, and no further.
         let can = self.ahead.is_some() && self.position > 0 && self.room() > 0;
@@ -194,7 +194,7 @@ impl LogFiles {
         can
     }
 
-    /// Bytes left in the file in use.
+    /// Returns the bytes left in the current file.
     fn room(&self) -> u64 {
         self.used.back().map_or(0, |used| used.file.bytes - self.position)
     }

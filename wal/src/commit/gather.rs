@@ -1,4 +1,4 @@
-//! Groups being filled: each is built in place in an aligned chunk of memory, which several groups share.
+//! Gathers entries into commit groups. Each group is built in place in an aligned chunk of memory that several groups share.
 
 use std::collections::VecDeque;
 
@@ -9,14 +9,14 @@ use super::entry::{AppendOptions, FlushBound};
 use crate::block::{BLOCK_BYTES, aligned_room, is_whole_blocks, round_up};
 use crate::group::{ENTRY_HEAD_BYTES, EntryHead, GROUP_HEADER_BYTES, group_bytes};
 
-/// An entry that takes more than such a part of a chunk gets one that is so many times as large; one that no chunk holds gets just what it
-/// needs. What is left of a chunk when the next entry does not fit is memory that nobody counts: with entries of just over half a
-/// chunk, as much as they take themselves.
+/// An entry larger than the chunk size divided by this gets a chunk this many times as large; one that fits no chunk gets exactly what it
+/// needs. The unused rest of a chunk is unaccounted memory, which for entries of just over half a chunk would be as large as the entries
+/// themselves.
 const LARGE_CHUNK_PARTS: usize = 4;
-/// Blocks whose memory is found at a time, ahead of need.
+/// Number of blocks pre-faulted at a time.
 const TOUCHED_BLOCKS: usize = 8;
 
-/// A group that will not grow: all but its header is in place.
+/// A closed group, complete except for its header.
 #[derive(Debug)]
 pub(super) struct GatheredGroup {
     /// Whole blocks, aligned to the block; the header's bytes are zero.
@@ -27,17 +27,17 @@ pub(super) struct GatheredGroup {
     pub(super) durability: GroupDurability,
 }
 
-/// What the entries of a group ask for together.
+/// The durability that a group's entries require together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum GroupDurability {
-    /// At least one of them waits for stable storage, or there are none.
+    /// At least one entry needs stable storage, or there are no entries.
     Synced,
-    /// All of them count once written: so many records, within the tightest of their bounds.
+    /// All entries count as stored once written. Holds their record count and the tightest of their bounds.
     Written { records: u64, bound: FlushBound },
 }
 
 impl GroupDurability {
-    /// With one more entry; the first one decides alone.
+    /// Returns the durability after adding an entry. The first entry alone determines it.
     fn with(self, is_first: bool, records: u32, flush: Option<FlushBound>) -> Self {
         match (self, flush) {
             (_, None) => Self::Synced,
@@ -50,22 +50,22 @@ impl GroupDurability {
     }
 }
 
-/// The group that grows, and those that are full but may not leave yet.
+/// The open group, and the full groups that wait to be written.
 #[derive(Debug)]
 pub(super) struct Gather {
     group_bytes_max: usize,
     chunk_bytes: usize,
-    /// Starts with the open group's bytes; its capacity serves that one and the groups after it.
+    /// Starts with the open group's bytes. Its capacity serves that group and later ones.
     chunk: BytesMut,
-    /// What of the chunk no closed group has taken. Not its capacity, which depends on where the allocator put it.
+    /// Bytes of the chunk that no closed group has taken. Not its capacity, which depends on the allocation's address.
     chunk_left: usize,
-    /// A large chunk that was made ahead of need.
+    /// A large chunk allocated in advance.
     next_chunk: Option<BytesMut>,
-    /// So many bytes from the front of the chunk on, and on into the next one, are known to have their memory.
+    /// Bytes known to be pre-faulted, from the front of the chunk and on into the next one.
     touched_bytes: usize,
     /// The open group's entries; a group is open if there are any.
     heads: Vec<EntryHead>,
-    /// What they ask for; of no meaning without any.
+    /// The durability that those entries require. Meaningless if there are none.
     durability: GroupDurability,
     closed: VecDeque<GatheredGroup>,
     closed_bytes: usize,
@@ -87,12 +87,12 @@ impl Gather {
         }
     }
 
-    /// Bytes of all groups that wait, padding included.
+    /// Returns the bytes of all waiting groups, including padding.
     pub(super) fn bytes(&self) -> usize {
         self.closed_bytes + self.open_bytes(0, 0)
     }
 
-    /// Bytes that the first waiting group has on disk if it leaves now.
+    /// Returns the size on disk of the first waiting group, if it were written now.
     pub(super) fn front_bytes(&self) -> Option<usize> {
         match self.closed.front() {
             Some(group) => Some(group.bytes.len()),
@@ -101,15 +101,14 @@ impl Gather {
         }
     }
 
-    /// How many groups leave before the one that takes the next entry, once that has been appended.
+    /// Returns the number of closed groups, which are written before the open one.
     pub(super) fn closed_groups(&self) -> usize {
         self.closed.len()
     }
 
-    /// Appends an entry, in the open group or a new one; `head` still lacks position, length and CRC.
+    /// Appends an entry to the open group or a new one, filling in the position, length and CRC of `head`.
     ///
-    /// The bytes are copied once; base offset and leader epoch are stamped into the copy of a batch, and the time of its
-    /// append if there is one.
+    /// The bytes are copied once. For a batch, the base offset, the leader epoch and the append time, if any, are stamped into the copy.
     pub(super) fn append(&mut self, mut head: EntryHead, bytes: &[u8], options: AppendOptions) {
         let needed = self.open_bytes(1, bytes.len());
         if needed > self.group_bytes_max || needed > self.chunk_left {
@@ -134,7 +133,7 @@ impl Gather {
         self.heads.push(head);
     }
 
-    /// Has the kernel find the memory of the next group's first block now. It would do so while a record waits.
+    /// Pre-faults the next group's first block. Otherwise the page fault would delay a record.
     pub(super) fn touch_ahead(&mut self) {
         if self.chunk.is_empty() && self.chunk_left > 0 {
             self.chunk.put_u8(0);
@@ -142,12 +141,12 @@ impl Gather {
         }
     }
 
-    /// Whether a full group might have to wait for the kernel to find its memory, in this chunk or the next one.
+    /// Returns whether a full group might incur page faults, in this chunk or the next.
     pub(super) fn lacks_memory_ahead(&self) -> bool {
         self.touched_bytes < 2 * self.group_bytes_max
     }
 
-    /// Has the kernel find a little more of that memory.
+    /// Pre-faults a few more blocks.
     pub(super) fn touch_further(&mut self) {
         for _ in 0..TOUCHED_BLOCKS {
             if !self.lacks_memory_ahead() {
@@ -165,7 +164,7 @@ impl Gather {
         }
     }
 
-    /// The first waiting group; it grows no more.
+    /// Closes and removes the first waiting group.
     pub(super) fn pop_front(&mut self) -> Option<GatheredGroup> {
         if self.closed.is_empty() {
             self.close();
@@ -175,7 +174,7 @@ impl Gather {
         Some(group)
     }
 
-    /// The memory of a group's heads serves the next one, unless that has begun.
+    /// Recycles a group's list of heads for the next group, unless that has already begun.
     pub(super) fn give_back(&mut self, mut heads: Vec<EntryHead>) {
         if self.heads.capacity() == 0 {
             heads.clear();
@@ -183,24 +182,24 @@ impl Gather {
         }
     }
 
-    /// A group without entries.
+    /// Returns a group without entries.
     ///
     /// # Panics
-    /// When entries wait: they would lose the place in the log that they were promised.
+    /// Panics if entries are waiting, because they would lose their promised position in the log.
     pub(super) fn mark_only(&mut self) -> GatheredGroup {
         assert!(self.heads.is_empty() && self.closed.is_empty(), "a mark-only group would overtake entries");
         self.open(0);
         self.seal()
     }
 
-    /// Bytes of the open group with `entries` more entries of `entry_bytes` together; 0 if there is none and would be none.
+    /// Returns the size of the open group with `entries` more entries totalling `entry_bytes`, or 0 if it would have no entries.
     fn open_bytes(&self, entries: usize, entry_bytes: usize) -> usize {
         let entries = self.heads.len() + entries;
         let filled = self.chunk.len().saturating_sub(GROUP_HEADER_BYTES);
         if entries == 0 { 0 } else { group_bytes(entries, filled + entry_bytes) }
     }
 
-    /// Starts a group at the front of a chunk that has room for one entry of `entry_bytes`.
+    /// Starts a group at the front of a chunk with capacity for one entry of `entry_bytes`.
     fn open(&mut self, entry_bytes: usize) {
         let needed = group_bytes(1, entry_bytes);
         if needed > self.chunk_left {
@@ -209,7 +208,7 @@ impl Gather {
         self.chunk.put_bytes(0, GROUP_HEADER_BYTES);
     }
 
-    /// Leaves the rest of the chunk for one of `needed` bytes at least.
+    /// Abandons the rest of the chunk and switches to one of at least `needed` bytes.
     fn change_chunk(&mut self, needed: usize) {
         let large_bytes = LARGE_CHUNK_PARTS * self.chunk_bytes;
         if let Some(next) = self.next_chunk.take_if(|_| needed <= self.chunk_bytes) {

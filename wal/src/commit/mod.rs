@@ -1,12 +1,11 @@
-//! Group commit: gathers appends of all partitions of a shard into groups and moves the durable mark.
+//! Group commit: gathers the appends of all partitions of a shard into commit groups and advances the durable LSN.
 //!
-//! A group all of whose entries count once written (`flush.messages`, `flush.ms`) is written without a sync; one sync
-//! later makes many of them durable. A group behind them that is waited for is made durable by that sync too.
+//! A group whose entries are all acknowledged once written (`flush.messages`, `flush.ms`) is written without a sync, and one later sync
+//! makes many such groups durable. That sync also covers any later group that needs durability.
 //!
-//! With fewer than K groups in flight the gathered one leaves at once; otherwise appends gather until one returns. A
-//! mark-only group closes the gap between the mark and the last `durable_upto` on disk when nothing has been going on
-//! for a while. Only groups with entries leave a gap that wants closing: a mark-only group is covered by nobody and need
-//! not be, so an idle log stays idle after exactly one.
+//! With fewer than K groups in flight, the gathered group is written immediately. Otherwise appends accumulate until a write completes.
+//! After the log has been idle for a while, a mark-only group, which has no entries, closes the gap between the durable LSN and the last
+//! `durable_upto` on disk. Only groups with entries open such a gap, so an idle log writes exactly one mark-only group and then stays idle.
 
 mod config;
 mod entry;
@@ -31,14 +30,14 @@ use files::LogFiles;
 use gather::{Gather, GatheredGroup};
 use window::Window;
 
-/// How far the life of the log has come.
+/// The lifecycle phase of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Open,
     Closing,
-    /// The last group was handed out.
+    /// The final group has been handed out.
     Closed,
-    /// Nothing more is written; what was is still to be synced.
+    /// Nothing more is written, but what was written still has to be synced.
     Abandoned,
     Poisoned,
 }
@@ -57,19 +56,19 @@ pub struct GroupCommit {
     mark_written: Sequence,
     /// The last group handed out that has entries.
     entries_upto: Sequence,
-    /// No group handed out from this one on has an entry of the topic metadata.
+    /// No group handed out from this one on has an entry of the metadata partition.
     no_metadata_since: Sequence,
     mark_told: Sequence,
     stored_told: Sequence,
-    /// Since when a gap has been open and nothing going on, in nanoseconds.
+    /// Since when the log has been idle with an open gap, in nanoseconds.
     idle_since_ns: Option<u64>,
 }
 
 impl GroupCommit {
-    /// A log without files; it asks for the first through [`Self::poll_prepare`].
+    /// Creates a log without files. It requests the first through [`Self::poll_prepare`].
     ///
     /// # Panics
-    /// When the configuration contradicts itself.
+    /// Panics if the configuration is inconsistent.
     #[must_use]
     pub fn new(config: GroupCommitConfig) -> Self {
         config.assert_consistent();
@@ -89,46 +88,46 @@ impl GroupCommit {
         }
     }
 
-    /// Every group up to this one is durable.
+    /// Returns the durable LSN: every group up to it is durable.
     #[must_use]
     pub fn mark(&self) -> Sequence {
         self.window.mark()
     }
 
-    /// Bytes that wait in memory for a write to begin; the owner stops reading from producers when they are too many.
+    /// Returns the bytes that wait in memory for their write to begin. The owner stops reading from producers when there are too many.
     #[must_use]
     pub fn gathered_bytes(&self) -> usize {
         self.gather.bytes()
     }
 
-    /// The same with those whose write is under way.
+    /// Returns the gathered bytes plus those whose write is in flight.
     #[must_use]
     pub fn unwritten_bytes(&self) -> u64 {
         self.gather.bytes() as u64 + self.window.bytes()
     }
 
-    /// The oldest file that holds a group at or after `needed`, or the file in use when none does: once a
-    /// [floor](Self::append_floor) at it is durable, all files before it may be deleted.
+    /// Returns the oldest file that holds a group at or after `needed`, or the current file if none does. Once a [truncation
+    /// point](Self::append_floor) at that file is durable, all files before it may be deleted.
     #[must_use]
     pub fn first_file_from(&self, needed: Sequence) -> u32 {
         self.files.first_from(needed)
     }
 
-    /// Bytes of all files of the log: those in use and not yet forgotten, ready, and being prepared.
+    /// Returns the total size of the log's files: those used and not yet forgotten, ready, and being prepared.
     #[must_use]
     pub fn live_bytes(&self) -> u64 {
         self.files.live_bytes()
     }
 
-    /// Bytes that groups can still take, waiting ones included, before a file must be forgotten. The owner refuses new
-    /// batches while there is still room for the entries that let files be forgotten.
+    /// Returns the bytes that groups, including waiting ones, can still take before a file must be forgotten. The owner refuses new batches
+    /// while there is still space for the entries that release files.
     #[must_use]
     pub fn spare_bytes(&self) -> u64 {
         self.files.spare_bytes()
     }
 
-    /// Bytes that groups can still take, waiting ones included, in files that are there: all that is left to them while
-    /// the disk has no room for another.
+    /// Returns the bytes that groups, including waiting ones, can still take in existing files. This is all they have while the disk has no
+    /// space for another file.
     #[must_use]
     pub fn ready_bytes(&self) -> u64 {
         self.files.ready_bytes()
@@ -140,15 +139,14 @@ impl GroupCommit {
         self.phase == Phase::Poisoned
     }
 
-    /// Whether what waits cannot go before another file is ready.
+    /// Returns whether the next group cannot be written until another file is ready.
     #[must_use]
     pub fn waits_for_file(&self) -> bool {
         self.gather.front_bytes().is_some_and(|length| !self.files.has_room(length))
     }
 
-    /// How much of the file that is being prepared had better be there, in bytes; all of it if something waits for it. It
-    /// grows twice as fast as the file in use is filled: what writes it is in the way of groups, and so is what waits in
-    /// the disk's cache for the next of them.
+    /// Returns how many bytes of the file being prepared should be written by now, or all if a group waits for it. The target grows twice
+    /// as fast as the current file fills. Preparation is paced because its writes, and its data in the disk's cache, delay groups.
     #[must_use]
     pub fn prepared_bytes_wanted(&self) -> u64 {
         if self.waits_for_file() { u64::MAX } else { self.files.prepared_bytes_wanted() }
@@ -164,15 +162,15 @@ impl GroupCommit {
         self.is_closing() && last_group_done && self.window.is_empty() && self.gather.front_bytes().is_none()
     }
 
-    /// Takes a record batch and gives the group that it will be durable with.
+    /// Appends a record batch and returns the group that will make it durable.
     ///
-    /// Base offset and leader epoch are stamped into the copy that is made; `batch` is not needed afterwards.
+    /// The batch is copied, and the base offset and leader epoch are stamped into the copy. `batch` is not needed afterwards.
     ///
     /// # Errors
-    /// When the log takes no such batch, now or ever.
+    /// Returns an error if the log is closed or poisoned, or the batch is too large.
     ///
     /// # Panics
-    /// When `batch` is shorter than a batch's header or has no records: the owner has checked it.
+    /// Panics if `batch` is shorter than a batch header or has no records. The owner must have checked this.
     pub fn append_batch(
         &mut self,
         partition: PartitionId,
@@ -205,11 +203,10 @@ impl GroupCommit {
         self.append_record_batch(EntryHead { records, ..head }, batch, options)
     }
 
-    /// Takes a batch that stands further back in the log, again, under the leader epoch that it has there, and gives the
-    /// group that it will be durable with.
+    /// Relogs a batch from earlier in the log, under its original leader epoch. Returns the group that will make it durable.
     ///
     /// # Errors
-    /// When the log takes no such batch, now or ever.
+    /// Returns an error if the log is closed or poisoned, or the batch is too large.
     ///
     /// # Panics
     /// As [`Self::append_batch`].
@@ -225,14 +222,14 @@ impl GroupCommit {
         self.append_record_batch(EntryHead { records, ..head }, batch, AppendOptions::default())
     }
 
-    /// Takes an encoded [`PartitionState`](crate::state::PartitionState) and gives the group that it will be durable
-    /// with. The files that it names are synced by now, with their directory.
+    /// Appends an encoded [`PartitionState`](crate::state::PartitionState) and returns the group that will make it durable. The files that
+    /// it names must already be synced, with their directory.
     ///
     /// # Errors
-    /// When the log takes nothing more, or nothing as large.
+    /// Returns an error if the log is closed or poisoned, or the state is too large.
     ///
     /// # Panics
-    /// When `state` is empty.
+    /// Panics if `state` is empty.
     pub fn append_state(
         &mut self,
         partition: PartitionId,
@@ -243,11 +240,11 @@ impl GroupCommit {
         self.append(bare_head(entry_kind_of(state), partition, LeaderEpoch(0), settled_end), state)
     }
 
-    /// Takes an encoded [`PartitionState`](crate::state::PartitionState) that replaces all that the log says of the partition, and
-    /// gives the group that it will be durable with.
+    /// Appends an encoded [`PartitionState`](crate::state::PartitionState) that supersedes all earlier entries of the partition. Returns
+    /// the group that will make it durable.
     ///
     /// # Errors
-    /// When the log takes nothing more, or nothing as large.
+    /// Returns an error if the log is closed or poisoned, or the state is too large.
     pub fn append_restart(
         &mut self,
         partition: PartitionId,
@@ -257,10 +254,10 @@ impl GroupCommit {
         self.append(bare_head(EntryKind::Restart, partition, LeaderEpoch(0), settled_end), state)
     }
 
-    /// Takes the start of a leader epoch at the partition's end, and gives the group that it will be durable with.
+    /// Appends the start of a leader epoch at the partition's end, and returns the group that will make it durable.
     ///
     /// # Errors
-    /// When the log takes nothing more.
+    /// Returns an error if the log accepts no more entries.
     pub fn append_epoch_start(
         &mut self,
         partition: PartitionId,
@@ -271,20 +268,20 @@ impl GroupCommit {
         self.append(bare_head(EntryKind::EpochStart, partition, epoch, offset), &voters.encode())
     }
 
-    /// Takes the word that files before number `first_file` are not needed any more, and gives the group that it will be
-    /// durable with: not until then may they be deleted.
+    /// Appends a truncation point: files before number `first_file` are no longer needed. They may be deleted only once the returned group
+    /// is durable.
     ///
     /// # Errors
-    /// When the log takes nothing more.
+    /// Returns an error if the log accepts no more entries.
     pub fn append_floor(&mut self, first_file: u32) -> Result<Sequence, Refused> {
         let number = Offset(i64::from(first_file));
         self.append(bare_head(EntryKind::Floor, PartitionId::default(), LeaderEpoch(0), number), &[])
     }
 
-    /// Takes an entry without bytes and gives the group that it will be durable with.
+    /// Appends an entry without a payload and returns the group that will make it durable.
     ///
     /// # Errors
-    /// When the log takes nothing more.
+    /// Returns an error if the log accepts no more entries.
     pub fn append_entry(
         &mut self,
         partition: PartitionId,
@@ -303,8 +300,8 @@ impl GroupCommit {
         self.append(bare_head(kind, partition, leader_epoch, offset), &[])
     }
 
-    /// Takes no further entries: what waits is still written, if need be in files beyond the log's limit, then a last
-    /// group says that the log was closed in order.
+    /// Stops accepting entries. Waiting ones are still written, if necessary in files beyond the log's limit. A final group then records
+    /// the clean shutdown.
     pub fn close(&mut self) {
         if self.phase == Phase::Open {
             self.phase = Phase::Closing;
@@ -312,19 +309,19 @@ impl GroupCommit {
         }
     }
 
-    /// Takes no further entries, and gives up those whose write has not begun. What is written is still made durable, but
-    /// nothing says that the log was closed in order.
+    /// Stops accepting entries and drops those whose write has not begun. What is written is still made durable, but no clean shutdown is
+    /// recorded.
     pub fn abandon(&mut self) {
         if self.phase != Phase::Poisoned {
             self.phase = Phase::Abandoned;
         }
     }
 
-    /// A file asked for by [`Self::poll_prepare`] is there as [`PrepareFile`] says, with its directory entry. Only the first may be
-    /// smaller than that, where there was no room for more.
+    /// Reports that a file requested by [`Self::poll_prepare`] is ready as [`PrepareFile`] describes, with its directory entry. Only the
+    /// first file may be smaller than requested, if the disk lacked space.
     ///
     /// # Panics
-    /// When it was not asked for, is smaller, or is not a whole number of blocks.
+    /// Panics if the file was not requested, is too small, or is not a whole number of blocks.
     pub fn file_ready(&mut self, number: u32, bytes: u64) {
         if number == 0 {
             self.config.first_file_bytes = self.config.first_file_bytes.min(bytes);
@@ -332,21 +329,20 @@ impl GroupCommit {
         self.files.handle_ready(number, bytes);
     }
 
-    /// The write of a group has completed, durably if [that was asked](GroupWrite::durable). Writes may complete in any
-    /// order.
+    /// Handles a completed group write, which is durable if [that was requested](GroupWrite::durable). Writes may complete in any order.
     ///
     /// # Panics
-    /// When that group is not in flight.
+    /// Panics if that group is not in flight.
     pub fn handle_written(&mut self, sequence: Sequence) {
         if self.phase != Phase::Poisoned {
             self.window.complete(sequence);
         }
     }
 
-    /// The write of a group has failed. Nothing is retried, and nothing is durable any more that was not before.
+    /// Handles a failed group write. Nothing is retried, and nothing further becomes durable.
     ///
     /// # Panics
-    /// When that group is not in flight.
+    /// Panics if that group is not in flight.
     pub fn handle_failed(&mut self, sequence: Sequence) {
         if self.phase != Phase::Poisoned {
             self.window.assert_in_flight(sequence);
@@ -354,20 +350,20 @@ impl GroupCommit {
         }
     }
 
-    /// The sync under way has completed.
+    /// Handles the completion of the in-flight sync.
     ///
     /// # Panics
-    /// When none is.
+    /// Panics if no sync is in flight.
     pub fn handle_synced(&mut self) {
         if self.phase != Phase::Poisoned {
             self.window.handle_synced();
         }
     }
 
-    /// The sync under way has failed. It is not tried again, because the next may succeed without having written anything.
+    /// Handles the failure of the in-flight sync. It is not retried, because a retry may succeed without having written anything.
     ///
     /// # Panics
-    /// When none is under way.
+    /// Panics if no sync is in flight.
     pub fn handle_sync_failed(&mut self) {
         if self.phase != Phase::Poisoned {
             self.window.assert_syncing();
@@ -375,28 +371,28 @@ impl GroupCommit {
         }
     }
 
-    /// Files before number `first_file` were deleted; those forgotten before do no harm.
+    /// Records that the files before number `first_file` were deleted. Files that are already forgotten are ignored.
     ///
     /// # Panics
-    /// When the file in use is among them, or a group in flight lies in one of them.
+    /// Panics if the current file is among them, or one of them holds an in-flight group.
     pub fn forget_files_before(&mut self, first_file: u32) {
         assert!(self.window.is_behind_file(first_file), "a file was deleted before its groups were durable");
         self.files.forget_before(first_file);
     }
 
-    /// The rest of the file in use takes no group, if the next one is ready. Says whether that is new.
+    /// Leaves the rest of the current file unused, if the next one is ready. Returns whether that changed anything.
     pub fn leave_file(&mut self) -> bool {
         self.files.leave()
     }
 
-    /// Whether a group that waits may have a file beyond [`GroupCommitConfig::log_bytes_max`]. To be allowed while entries wait
-    /// that let files go and may need more room than is left: those files and that group would wait for each other.
+    /// Sets whether a waiting group may get a file beyond [`GroupCommitConfig::log_bytes_max`]. Allow this while entries that release files
+    /// are waiting and may not fit. Otherwise the group and those files would wait for each other.
     pub fn let_exceed(&mut self, may_exceed: bool) {
         self.files.let_exceed(may_exceed);
     }
 
-    /// The next file to prepare, each asked for once: the one to begin with, then always one ahead, as long as all
-    /// together keep within [`GroupCommitConfig::log_bytes_max`].
+    /// Returns the next file to prepare, each only once: first the initial file, then always one ahead, as long as the total stays within
+    /// [`GroupCommitConfig::log_bytes_max`].
     pub fn poll_prepare(&mut self) -> Option<PrepareFile> {
         let waiting_bytes = self.gather.front_bytes();
         let is_needed = match self.phase {
@@ -407,7 +403,8 @@ impl GroupCommit {
         if is_needed { self.files.poll_prepare(waiting_bytes.unwrap_or(0)) } else { None }
     }
 
-    /// The next write to begin, if there is one and K allows it. To be called until it gives none, after every event.
+    /// Returns the next write to start, if there is one and fewer than K are in flight. After every event, call this until it returns
+    /// `None`.
     pub fn poll_group(&mut self, now_ns: u64) -> Option<GroupWrite> {
         if matches!(self.phase, Phase::Abandoned | Phase::Poisoned) || self.window.is_full() {
             return None;
@@ -442,23 +439,23 @@ impl GroupCommit {
         Some(self.start(group, closed, now_ns))
     }
 
-    /// Nobody waits for this: the next entry is taken a little sooner for it.
+    /// Pre-faults the next group's first block, off the critical path, so that the next append is slightly faster.
     pub fn touch_ahead(&mut self) {
         self.gather.touch_ahead();
     }
 
-    /// Whether nothing is to be written, and a full group might have to wait for the kernel to find its memory.
+    /// Returns whether nothing is waiting to be written and a full group might incur page faults.
     #[must_use]
     pub fn can_touch_further(&self) -> bool {
         self.phase == Phase::Open && self.unwritten_bytes() == 0 && self.gather.lacks_memory_ahead()
     }
 
-    /// Has the kernel find a little of that memory, so that nobody waits for all of it at once.
+    /// Pre-faults a little of that memory, so that no append pays for all of it at once.
     pub fn touch_further(&mut self) {
         self.gather.touch_further();
     }
 
-    /// The next sync to begin, if one is wanted. To be called after every event, behind [`Self::poll_group`].
+    /// Returns the next sync to start, if one is needed. Call this after every event, after [`Self::poll_group`].
     pub fn poll_sync(&mut self, now_ns: u64) -> Option<SyncLog> {
         if self.phase == Phase::Poisoned {
             return None;
@@ -468,8 +465,8 @@ impl GroupCommit {
         self.window.poll_sync(now_ns, is_last && self.window.is_written())
     }
 
-    /// Up to which group entries may be acknowledged that count once written, if that lies beyond the mark and has moved
-    /// since it was last given.
+    /// Returns the last group whose entries may be acknowledged without a sync, if it is beyond the durable LSN and has advanced since the
+    /// last call.
     pub fn poll_stored(&mut self) -> Option<Sequence> {
         let stored = self.window.stored();
         if self.phase == Phase::Poisoned || stored <= self.stored_told.max(self.window.mark()) {
@@ -479,7 +476,7 @@ impl GroupCommit {
         Some(stored)
     }
 
-    /// The mark, if it has moved since it was last given: all that waited for a group up to it may go ahead.
+    /// Returns the durable LSN if it has advanced since the last call. Everything waiting for a group up to it may proceed.
     pub fn poll_durable(&mut self) -> Option<Sequence> {
         let mark = self.window.mark();
         if self.phase == Phase::Poisoned || mark == self.mark_told {
@@ -490,8 +487,8 @@ impl GroupCommit {
         Some(mark)
     }
 
-    /// When [`Self::poll_group`] or [`Self::poll_sync`] has something to do although nothing happened, in nanoseconds of the
-    /// owner's clock. To be asked after they gave none.
+    /// Returns when [`Self::poll_group`] or [`Self::poll_sync`] next has work without an external event, in nanoseconds of the owner's
+    /// clock. Call this after both have returned `None`.
     #[must_use]
     pub fn deadline_ns(&self) -> Option<u64> {
         let is_possible =
@@ -535,7 +532,7 @@ impl GroupCommit {
         Ok(Sequence(self.window.sequence_next().0 + self.gather.closed_groups() as u64))
     }
 
-    /// Completes a group with its header and place and hands it out.
+    /// Assigns a group its position, writes its header and hands it out.
     fn start(&mut self, group: GatheredGroup, closed: bool, now_ns: u64) -> GroupWrite {
         let GatheredGroup { mut bytes, heads, directory_position, directory_crc, durability } = group;
         let sequence = self.window.sequence_next();
@@ -572,13 +569,13 @@ impl GroupCommit {
         write
     }
 
-    /// Whether entries are durable that no header on disk says to be.
+    /// Returns whether there are durable entries that no header on disk records as durable.
     fn has_gap(&self) -> bool {
         self.mark_written < self.entries_upto && self.entries_upto <= self.window.mark()
     }
 
-    /// Whether a block may be spent on the mark alone. The last files' room, and half of a first file where the disk has none
-    /// for another, is for entries that let files go: one after the other, each followed by a mark, they would use it up.
+    /// Returns whether a block may be spent on a mark-only group. The space of the last files, and half of a first file if the disk has
+    /// none for another, is reserved for entries that release files. A mark-only group after each of those would use it up.
     fn is_mark_affordable(&self) -> bool {
         self.files.spare_bytes() >= 2 * self.config.file_bytes
             && self.files.ready_bytes() >= self.config.first_file_bytes / 2

@@ -1,4 +1,4 @@
-//! The groups being written, and the marks: up to which group everything is durable, and up to which it counts as stored.
+//! Tracks the commit groups being written, the durable LSN, and the position up to which groups count as stored.
 
 use std::collections::VecDeque;
 
@@ -8,21 +8,21 @@ use super::write::SyncLog;
 use crate::block::is_whole_blocks;
 use crate::group::Sequence;
 
-/// Groups that may wait for a sync: beyond, none is handed out.
+/// Maximum number of groups waiting for a sync. At this limit no further group is handed out.
 const UNSYNCED_MAX: usize = 1024;
 
-/// A group handed out whose write, or that of one before it, is under way.
+/// A group that was handed out and whose write, or an earlier one, is in flight.
 #[derive(Debug)]
 struct InFlight {
     group: Unsynced,
     position: u64,
     length: u64,
-    /// Its write makes it durable.
+    /// Whether its write alone makes it durable.
     durable: bool,
     written: bool,
 }
 
-/// A group that is written, as are all before it, and waits for a sync.
+/// A group that waits for a sync. It and all earlier groups are written.
 #[derive(Clone, Copy, Debug)]
 struct Unsynced {
     sequence: Sequence,
@@ -32,10 +32,10 @@ struct Unsynced {
     started_ns: u64,
 }
 
-/// At most K groups being written, completed in any order, and those that wait for a sync.
+/// Up to K groups being written, which complete in any order, and the groups that wait for a sync.
 ///
-/// A group that is written but waits for an earlier one counts as being written: what comes behind it could not be
-/// acknowledged sooner either, and recovery finds what was durable by headers at most K groups old.
+/// A group that is written but waits for an earlier one still counts as in flight. Later groups could not be acknowledged sooner anyway,
+/// and recovery finds the durable LSN in headers that are at most K groups old.
 #[derive(Debug)]
 pub(super) struct Window {
     groups_max: usize,
@@ -44,11 +44,11 @@ pub(super) struct Window {
     mark: Sequence,
     /// Everything up to here is written, and may be acknowledged.
     stored: Sequence,
-    /// Records that are stored and not durable.
+    /// Number of records that are stored but not durable.
     stored_records: u64,
-    /// The tightest bound of these; none without any.
+    /// The tightest bound of those records, or `None` if there are none.
     stored_bound: Option<FlushBound>,
-    /// When the first group that waits for a sync has waited long enough.
+    /// The earliest sync deadline of the unsynced groups.
     sync_due_ns: Option<u64>,
     syncing: Option<SyncLog>,
 }
@@ -72,7 +72,7 @@ impl Window {
         self.mark
     }
 
-    /// Everything up to here may be acknowledged by whoever does not wait for stable storage; never behind the mark.
+    /// Returns the last group that may be acknowledged without stable storage. It is never below the durable LSN.
     pub(super) fn stored(&self) -> Sequence {
         self.stored
     }
@@ -95,7 +95,7 @@ impl Window {
         self.groups.is_empty()
     }
 
-    /// Whether no group that is not durable lies in a file before number `file`.
+    /// Returns whether all groups that are not yet durable are in file number `file` or later.
     pub(super) fn is_behind_file(&self, file: u32) -> bool {
         let in_flight = self.groups.iter().map(|group| &group.group);
         in_flight.chain(&self.unsynced).all(|group| group.file >= file)
@@ -107,8 +107,8 @@ impl Window {
         newest.map_or(self.mark, |group| group.sequence).next()
     }
 
-    /// Takes up the group that is handed out for writing. Says whether its write has to make it durable: not if a sync has
-    /// to come anyway, for a group before it or because nobody waits.
+    /// Registers a group that is handed out for writing. Returns whether its write must make it durable, which is unnecessary if a sync
+    /// follows anyway, for an earlier group or because this one does not need durability yet.
     pub(super) fn start(
         &mut self,
         (sequence, durability): (Sequence, GroupDurability),
@@ -133,7 +133,7 @@ impl Window {
         durable
     }
 
-    /// Notes that a group is written, and moves the marks over all that now are without a gap.
+    /// Records that a group is written, and advances the durable and stored positions over all contiguous written groups.
     pub(super) fn complete(&mut self, sequence: Sequence) {
         let group = self.find(sequence);
         assert!(!group.written, "group {sequence} completed twice");
@@ -149,8 +149,7 @@ impl Window {
         }
     }
 
-    /// The next sync to begin: somebody waits for it, or it is time, or it `is_wanted` in any case. Of one file at a time,
-    /// the oldest first.
+    /// Returns the next sync to start, if one is awaited, due or `is_wanted`. Files are synced one at a time, oldest first.
     pub(super) fn poll_sync(&mut self, now_ns: u64, is_wanted: bool) -> Option<SyncLog> {
         let (first, last) = (self.unsynced.front()?, self.unsynced.back()?);
         let is_due = self.sync_due_ns.is_some_and(|due_ns| due_ns <= now_ns);
@@ -165,7 +164,7 @@ impl Window {
         self.syncing
     }
 
-    /// The sync under way is done: what it covers is durable.
+    /// Handles the completed sync: the groups it covers are durable.
     pub(super) fn handle_synced(&mut self) {
         let SyncLog { upto, .. } = self.syncing.take().expect("no sync is under way");
         while self.unsynced.pop_front_if(|group| group.sequence <= upto).is_some() {}
@@ -176,12 +175,12 @@ impl Window {
         }
     }
 
-    /// When a sync has to begin although nothing happens.
+    /// Returns when a sync is due, unless one is in flight.
     pub(super) fn sync_due_ns(&self) -> Option<u64> {
         self.sync_due_ns.filter(|_| self.syncing.is_none())
     }
 
-    /// Asserts that a sync is under way.
+    /// Asserts that a sync is in flight.
     pub(super) fn assert_syncing(&self) {
         assert!(self.syncing.is_some(), "no sync is under way");
     }
@@ -197,7 +196,7 @@ impl Window {
         self.stored = self.stored.max(mark);
     }
 
-    /// A group is written: it counts as stored if all before it do, nobody in it waits for more, and it keeps the bounds.
+    /// Counts a written group as stored if all earlier ones are, none of its entries needs a sync, and the bounds are kept.
     fn store(&mut self, group: Unsynced) {
         let GroupDurability::Written { records, bound } = group.durability else { return };
         let due_ns = group.started_ns.saturating_add(bound.within_ns);

@@ -1,28 +1,28 @@
-//! A group on its way to the disk.
+//! The write and sync requests that group commit hands to its owner.
 
 use bytes::{Bytes, BytesMut};
 
 use crate::group::{EntryHead, Sequence};
 
-/// One write: whole blocks at a whole block of a file.
+/// The write of one commit group: whole blocks at a block-aligned file position.
 #[derive(Clone, Debug)]
 pub struct GroupWrite {
     /// The group.
     pub sequence: Sequence,
     /// The file's number.
     pub file: u32,
-    /// Where in the file, in bytes.
+    /// The byte position in the file.
     pub position: u64,
-    /// Whether it must be durable when it is reported written. Otherwise a [sync](SyncLog) comes later.
+    /// Whether the group must be durable when it is reported written. Otherwise a [sync](SyncLog) comes later.
     pub durable: bool,
-    /// What to write; its memory is aligned to the block.
+    /// The bytes to write, in block-aligned memory.
     pub bytes: Bytes,
     /// The entries in it, in order.
     pub entries: Vec<PlacedEntry>,
 }
 
 impl GroupWrite {
-    /// Gives each entry its slice of the group, which will not change any more.
+    /// Freezes the group's bytes and gives each entry its slice of them.
     pub(super) fn new(
         sequence: Sequence,
         file: u32,
@@ -50,8 +50,8 @@ pub struct SyncLog {
 /// An entry of a group that is being written.
 #[derive(Clone, Debug)]
 pub struct PlacedEntry {
-    /// What it is.
+    /// The entry's head.
     pub head: EntryHead,
-    /// The stored bytes, a slice of the group; empty unless its kind has any.
+    /// The entry's payload, a slice of the group. Empty for kinds without one.
     pub bytes: Bytes,
 }

@@ -1,4 +1,4 @@
-//! The head of an entry: what it says about which partition, and where its bytes lie.
+//! The head of a log entry: its kind, its partition and the location of its payload.
 
 use core::ops::Range;
 
@@ -18,36 +18,36 @@ pub enum EntryKind {
     Append = 1,
     /// The partition ends at the offset, under the leader epoch.
     Truncate = 2,
-    /// The partition starts at the offset; what stands before it may be deleted.
+    /// The partition starts at the offset, and earlier records may be deleted.
     LogStart = 3,
     /// The partition is gone from this node.
     PartitionDrop = 4,
-    /// What is settled of the partition: all below the offset lies, synced, in the segments that the bytes name; they
-    /// are an encoded [`PartitionState`](crate::state::PartitionState).
+    /// The partition's flushed state: everything below the offset is synced in the segments that the payload names. The payload is an
+    /// encoded [`PartitionState`](crate::state::PartitionState).
     State = 5,
-    /// A record batch that stood further back in the log, again: the same bytes under the same leader epoch.
+    /// A relogged record batch: the same bytes under the same leader epoch as earlier in the log.
     Carried = 6,
-    /// Files of this log before the one whose number is the offset say nothing any more. Of no partition: all zero.
+    /// A truncation point: this log's files before the one whose number is the offset are obsolete. The partition field is all zero.
     Floor = 7,
-    /// The leader epoch begins at the offset; the bytes are its [`Voters`](crate::state::Voters). Takes no offset itself.
+    /// The leader epoch begins at the offset. The payload is its [`Voters`](crate::state::Voters). Consumes no offset.
     EpochStart = 8,
-    /// This replica has voted in the leader epoch for the node whose number is the offset, or for nobody if that is -1.
+    /// This replica has voted in the leader epoch for the node whose number is the offset, or for no node if that is -1.
     Vote = 9,
     /// The partition ends at the offset, within the leader epoch: later records and later epochs are void.
     Cut = 10,
-    /// All that the log says of the partition so far is void. It begins anew as an encoded
-    /// [`PartitionState`](crate::state::PartitionState) says, its votes included.
+    /// All earlier entries of the partition are void. It restarts from the encoded [`PartitionState`](crate::state::PartitionState) in the
+    /// payload, including its votes.
     Restart = 11,
-    /// As [`State`](Self::State), of a partition that was compacted: a version that knows nothing of that must not open it.
+    /// Like [`State`](Self::State), for a compacted partition, which a version without compaction must not open.
     CompactedState = 12,
-    /// The same of a partition that has had transactions, compacted or not.
+    /// Like `State`, for a partition that has had transactions, compacted or not.
     TransactionalState = 13,
-    /// The same of a partition with segments that [share their files](crate::segment::shared).
+    /// Like `State`, for a partition with segments that [share their files](crate::segment::shared).
     SharedState = 14,
 }
 
 impl EntryKind {
-    /// Whether entries of this kind carry bytes; all others carry none.
+    /// Returns whether entries of this kind have a payload.
     #[inline]
     #[must_use]
     pub const fn has_bytes(self) -> bool {
@@ -94,16 +94,16 @@ impl EntryKind {
 pub struct EntryHead {
     /// What the entry does.
     pub kind: EntryKind,
-    /// None are defined: 0, and anything else is refused when read.
+    /// No flags are defined. Anything but 0 is rejected when read.
     pub flags: u8,
     /// The partition.
     pub partition: PartitionId,
-    /// The leader epoch under which it happened; 0 where none decides.
+    /// The leader epoch of the entry, or 0 if it is irrelevant.
     pub leader_epoch: LeaderEpoch,
-    /// A batch: offset of its first record. Truncate and cut: the end. Log start: the start. State and restart: the settled
-    /// end. Epoch start: where it begins. Vote: a node. Floor: the number of a log file.
+    /// For a batch, its base offset. Truncate and cut: the new end. Log start: the new start. State and restart: the flushed end. Epoch
+    /// start: its first offset. Vote: a node. Floor: the number of a log file.
     pub offset: Offset,
-    /// Offsets that the batch takes: its records, unless it was compacted. 0 unless it is one.
+    /// The number of offsets that a batch spans, which is its record count unless it was compacted. 0 for other entries.
     pub records: u32,
     /// Where the entry's bytes start, in bytes from the start of the group.
     pub position: u32,
@@ -131,7 +131,7 @@ impl EntryHead {
         bytes
     }
 
-    /// The head in `bytes`, which are [`ENTRY_HEAD_BYTES`] long and whose CRC has been checked.
+    /// Decodes the head in `bytes`, which are [`ENTRY_HEAD_BYTES`] long and whose CRC has been checked.
     pub(super) fn decode(bytes: &[u8], which: u32) -> Result<Self, GroupDamage> {
         let (kind, flags) = (bytes[0], bytes[1]);
         let (Some(known), 0, [0, 0], 0) =
@@ -152,13 +152,13 @@ impl EntryHead {
         })
     }
 
-    /// Where the entry's bytes lie within the group.
+    /// Returns the range of the entry's payload within the group.
     #[must_use]
     pub fn range(&self) -> Range<usize> {
         self.position as usize..self.position as usize + self.length as usize
     }
 
-    /// Whether the entry's bytes within those of its group are what was written.
+    /// Returns whether the entry's payload in `group` matches its CRC.
     #[must_use]
     pub fn matches(&self, group: &[u8]) -> bool {
         group.get(self.range()).is_some_and(|bytes| crc32c::crc32c(bytes) == self.crc)

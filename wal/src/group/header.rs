@@ -1,4 +1,4 @@
-//! The header of a group: who wrote it and where to, its place in the chain, and how far everything was durable by then.
+//! The header of a commit group: its log and file, its position in the chain, and the durable LSN when it was written.
 
 use core::ops::Range;
 
@@ -11,29 +11,29 @@ pub const GROUP_HEADER_BYTES: usize = 64;
 
 /// The format of groups that this version writes. It reads those of version 1 as well, which do not name their file.
 pub const FORMAT_VERSION: u16 = 2;
-/// Groups of this version lie in files that were zeroed before.
+/// The format version whose groups do not name their file. Their files were zero-filled beforehand.
 const WITHOUT_FILE: u16 = 1;
 
 const MAGIC: [u8; 4] = *b"RMGL";
-/// Nothing follows: the log was closed in order.
+/// Marks the last group of a log that was closed cleanly.
 const FLAG_CLOSED: u16 = 1;
-/// The CRC covers all that stands before it.
+/// Offset of the CRC, which covers everything before it.
 const CRC_PLACE: usize = GROUP_HEADER_BYTES - 4;
 
 const _: () = assert!(GROUP_HEADER_BYTES.is_multiple_of(8) && GROUP_HEADER_BYTES < BLOCK_BYTES);
 
-/// The header of a group; see the module for what surrounds it.
+/// The header of a commit group. The module documentation describes the rest of the group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupHeader {
-    /// The log's last group: it was closed in order and nothing was written behind this.
+    /// Whether this is the last group of a log that was closed cleanly.
     pub closed: bool,
     /// The log's generation.
     pub generation: Generation,
     /// The log.
     pub log: LogId,
-    /// The file that it was written to; `None` in groups of format version 1.
+    /// The file that the group was written to; `None` in groups of format version 1.
     pub file: Option<FileTag>,
-    /// Place of the group in the log, from 1, without gaps.
+    /// The group's position in the log, counted from 1 without gaps.
     pub sequence: Sequence,
     /// Every group up to this one was durable when this one was handed out for writing.
     pub durable_upto: Sequence,
@@ -45,15 +45,15 @@ pub struct GroupHeader {
     pub directory_position: u32,
     /// CRC-32C of the directory.
     pub directory_crc: u32,
-    /// Entries in the directory; 0 in a group that only carries the mark.
+    /// Number of entries in the directory; 0 in a group that only records the durable LSN.
     pub entries: u32,
 }
 
 impl GroupHeader {
-    /// Writes the header to the start of `bytes` and gives its CRC, the next group's `previous_crc`.
+    /// Writes the header to the start of `bytes` and returns its CRC, which is the next group's `previous_crc`.
     ///
     /// # Panics
-    /// When `bytes` is shorter than [`GROUP_HEADER_BYTES`].
+    /// Panics if `bytes` is shorter than [`GROUP_HEADER_BYTES`].
     pub fn encode(&self, salt: LogSalt, bytes: &mut [u8]) -> u32 {
         let bytes = &mut bytes[..GROUP_HEADER_BYTES];
         bytes.fill(0);
@@ -77,10 +77,10 @@ impl GroupHeader {
         crc
     }
 
-    /// The header at the start of `bytes`: its CRC, salt and version checked, and its lengths against each other.
+    /// Decodes the header at the start of `bytes`, and checks its CRC, salt, version and the consistency of its lengths.
     ///
     /// # Errors
-    /// What is wrong with it. Salt and version are looked at only once the CRC has proved that they were written so.
+    /// Returns the damage found. Salt and version are checked only after the CRC has shown them to be intact.
     pub fn decode(bytes: &[u8], salt: LogSalt) -> Result<Self, GroupDamage> {
         let Some(bytes) = bytes.first_chunk::<GROUP_HEADER_BYTES>() else { return Err(GroupDamage::Bounds) };
         if !bytes.starts_with(&MAGIC) {
@@ -121,27 +121,26 @@ impl GroupHeader {
         }
     }
 
-    /// Whether the group belongs to file `number` of this log: not to another log, and not to what the file held before it
-    /// was used again.
+    /// Returns whether the group belongs to file `number` of this log, rather than to another log or to the file's contents before reuse.
     #[must_use]
     pub fn is_of(&self, generation: Generation, log: LogId, number: u32) -> bool {
         let is_of_log = (self.generation, self.log) == (generation, log);
         is_of_log && self.file.is_none_or(|file| file == FileTag::of(number))
     }
 
-    /// The header's CRC as it stands at the start of `bytes`, from which the header was decoded.
+    /// Returns the CRC of the header at the start of `bytes`, from which the header was decoded.
     pub(crate) fn crc_at(bytes: &[u8]) -> u32 {
         u32_at(bytes, CRC_PLACE)
     }
 
-    /// Whether `bytes` are what damage has left of the header of group `sequence`: enough to name it.
+    /// Returns whether `bytes` are a damaged header that is still recognisable as that of group `sequence`.
     pub(crate) fn is_part_of(bytes: &[u8; GROUP_HEADER_BYTES], salt: LogSalt, sequence: Sequence) -> bool {
         let is_damaged =
             matches!(Self::decode(bytes, salt), Err(GroupDamage::NotAGroup | GroupDamage::HeaderCrc));
         is_damaged && u64_at(bytes, 8) == salt.0 && u64_at(bytes, 16) == sequence.0
     }
 
-    /// Where the directory lies within the group.
+    /// Returns the range of the directory within the group.
     pub(crate) fn directory_range(&self) -> Range<usize> {
         let start = self.directory_position as usize;
         start..start + self.entries as usize * ENTRY_HEAD_BYTES

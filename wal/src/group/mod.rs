@@ -1,13 +1,13 @@
-//! A group on disk: what one write carries, and how its damage is told.
+//! The on-disk format of a commit group, which is one write to the log, and the detection of damage in it.
 //!
 //! ```text
 //! header (64 bytes) | bytes of entry 0 | bytes of entry 1 | … | directory (56 bytes an entry) | padding to the block
 //! ```
 //!
-//! Integers are little endian. The directory stands behind the entries so that a batch is copied once, straight to its
-//! final place, while nobody knows yet how many will follow. Each entry's CRC-32C covers its bytes, the directory's
-//! covers the entries' heads, the header's covers the header: everything once, so that damage can be named by
-//! partition. Padding is covered by nothing and means nothing, but for a note in the log that has the topic metadata: see `note`.
+//! Integers are little endian. The directory follows the entries so that a batch is copied only once, straight to its final position,
+//! before the number of entries is known. Each entry's CRC-32C covers its bytes, the directory's covers the entry heads, and the header's
+//! covers the header. Everything is covered exactly once, so that damage can be attributed to a partition. Padding is neither covered nor
+//! meaningful, except for a note in the log that has the topic metadata: see `note`.
 
 mod entry;
 mod header;
@@ -20,26 +20,26 @@ use core::fmt;
 
 use crate::block::round_up;
 
-/// Number of a start of the node; each start writes logs of its own. View: node.
+/// The number of a run of the node. Each run writes its own logs. View: node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Generation(pub u32);
 
-/// A log among those of its generation: the number of the shard that wrote it. View: node.
+/// Identifies a log within its generation by the number of the shard that wrote it. View: node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogId(pub u16);
 
 impl LogId {
-    /// The one that has the topic metadata.
+    /// The log that has the topic metadata.
     pub const METADATA: Self = Self(0);
 }
 
-/// Tells the files of one log apart by the last digits of their numbers: a file is used again long before a later one has
-/// the same. View: one log of one generation.
+/// The low bits of a log file's number, which distinguish the files of one log. A file is reused long before a tag repeats. View: one log
+/// of one generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FileTag(u16);
 
 impl FileTag {
-    /// How many files have different tags, one after the other.
+    /// The number of consecutive files that have distinct tags.
     pub const DIFFERENT: u32 = 1 << 16;
 
     /// The tag of file `number`.
@@ -49,7 +49,7 @@ impl FileTag {
     }
 }
 
-/// Place of a group within its log; the first is 1, 0 stands before it. View: one log of one generation.
+/// The position of a commit group in its log. The first group is 1, and 0 is before it. View: one log of one generation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Sequence(pub u64);
 
@@ -64,7 +64,7 @@ impl Sequence {
         Self(self.0 + 1)
     }
 
-    /// The sequence before this one; [`Sequence::ZERO`] has none and stays.
+    /// Returns the previous sequence, saturating at [`Sequence::ZERO`].
     #[inline]
     #[must_use]
     pub const fn previous(self) -> Self {
@@ -90,25 +90,25 @@ impl fmt::Display for Sequence {
     }
 }
 
-/// A secret of the data directory, in every header: a record whose value is a well-formed group cannot pass for one.
+/// A secret of the data directory that is stored in every header, so that a record whose value is a well-formed group cannot pass for one.
 ///
-/// Drawn once when the directory is created, kept in the superblock, never sent anywhere.
+/// It is generated once when the directory is created, kept in the superblock and never sent anywhere.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub struct LogSalt(pub u64);
 
 impl fmt::Debug for LogSalt {
-    /// Hides the value: what is logged is no secret.
+    /// Hides the value, so that the secret does not end up in log output.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str("LogSalt(…)")
     }
 }
 
-/// Why bytes are no intact group.
+/// The reason why bytes are not an intact group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupDamage {
     /// The magic is missing: zeroes, or the middle of something else.
     NotAGroup,
-    /// The header's CRC does not match: torn or rotten.
+    /// The header's CRC does not match: a torn write or corruption.
     HeaderCrc,
     /// An intact header of another data directory, or a forged one.
     Foreign,
@@ -119,7 +119,7 @@ pub enum GroupDamage {
     },
     /// Lengths in an intact header or directory contradict each other or the bytes given.
     Bounds,
-    /// The directory's CRC does not match; which partitions are hit is unknown.
+    /// The directory's CRC does not match, so the affected partitions are unknown.
     DirectoryCrc,
     /// An intact directory names a kind of entry, or a flag, that this version does not know.
     UnknownEntry {
@@ -158,7 +158,7 @@ impl fmt::Display for GroupDamage {
 
 impl core::error::Error for GroupDamage {}
 
-/// An intact group over the bytes that it was read from.
+/// A view of an intact group in the bytes it was read from.
 #[derive(Debug)]
 pub struct GroupView<'a> {
     /// The header.
@@ -169,20 +169,20 @@ pub struct GroupView<'a> {
 }
 
 impl<'a> GroupView<'a> {
-    /// The stored bytes of `head`, one of this view's entries; empty unless its kind has any.
+    /// Returns the payload of `head`, one of this view's entries. Empty for kinds without one.
     ///
     /// # Panics
-    /// When `head` is of another group.
+    /// Panics if `head` belongs to another group.
     #[must_use]
     pub fn entry_bytes(&self, head: &EntryHead) -> &'a [u8] {
         &self.bytes[head.range()]
     }
 }
 
-/// Parses the group at the start of `bytes`, which may go on behind it, and checks every CRC in it.
+/// Parses the group at the start of `bytes`, which may extend past it, and checks all its CRCs.
 ///
 /// # Errors
-/// The first damage found, from the header inwards.
+/// Returns the first damage found, from the header inwards.
 pub fn parse(bytes: &[u8], salt: LogSalt) -> Result<GroupView<'_>, GroupDamage> {
     let header = GroupHeader::decode(bytes, salt)?;
     let heads = parse_directory(&header, bytes)?;
@@ -194,11 +194,10 @@ pub fn parse(bytes: &[u8], salt: LogSalt) -> Result<GroupView<'_>, GroupDamage> 
     Ok(GroupView { header, heads, bytes })
 }
 
-/// The heads of the entries of the group at the start of `bytes`, whose header is `header`; the entries' own bytes are
-/// within bounds but not checked.
+/// Parses the entry heads of the group with `header` at the start of `bytes`. The entries' payloads are bounds-checked but not verified.
 ///
 /// # Errors
-/// When the group does not lie within `bytes`, or its directory is damaged or beyond this version.
+/// Returns an error if the group does not fit `bytes`, or its directory is damaged or not supported by this version.
 pub fn parse_directory(header: &GroupHeader, bytes: &[u8]) -> Result<Vec<EntryHead>, GroupDamage> {
     let directory = bytes.get(header.directory_range()).ok_or(GroupDamage::Bounds)?;
     if bytes.len() < header.length as usize {
@@ -211,7 +210,7 @@ pub fn parse_directory(header: &GroupHeader, bytes: &[u8]) -> Result<Vec<EntryHe
     let mut position = GROUP_HEADER_BYTES;
     for (which, encoded) in (0..).zip(directory.chunks_exact(ENTRY_HEAD_BYTES)) {
         let head = EntryHead::decode(encoded, which)?;
-        // Entries lie back to back: overlaps and gaps are impossible, not merely unlikely.
+        // Entries must be back to back, which rules out overlaps and gaps.
         if head.position as usize != position || head.kind.has_bytes() != (head.length > 0) {
             return Err(GroupDamage::Bounds);
         }
@@ -224,7 +223,7 @@ pub fn parse_directory(header: &GroupHeader, bytes: &[u8]) -> Result<Vec<EntryHe
     Ok(heads)
 }
 
-/// Bytes of a group of `entries` entries with `entry_bytes` bytes between them, padding included.
+/// Returns the size of a group with `entries` entries totalling `entry_bytes`, including padding.
 #[must_use]
 pub const fn group_bytes(entries: usize, entry_bytes: usize) -> usize {
     round_up(GROUP_HEADER_BYTES + entry_bytes + entries * ENTRY_HEAD_BYTES)

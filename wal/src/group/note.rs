@@ -1,19 +1,19 @@
-//! A note about the topic metadata, in the padding behind a group's directory.
+//! A note about the topic metadata, stored in the padding after a commit group's directory.
 //!
-//! It says since which group none has had an entry of the metadata, and so whether groups that are lost had any. Only the log that
-//! has the metadata has such notes, and only where the padding has room. Versions that do not know them skip them. Their CRC goes on
-//! from that of the header, so that the note of another group never passes for this one's.
+//! The note names the group since which no group has had a metadata entry, which shows whether lost groups had any. Only the log that has
+//! the metadata has such notes, and only if the padding is large enough. Older versions ignore them. A note's CRC is seeded with the
+//! header's, so that another group's note never passes for this one's.
 
 use core::ops::Range;
 
 use super::{GroupHeader, Sequence};
 use crate::layout::{put, u32_at, u64_at};
 
-/// The number of a group, and the CRC-32C.
+/// Size of a note: a group's sequence and the CRC-32C.
 const NOTE_BYTES: usize = 12;
 const CRC_PLACE: usize = 8;
 
-/// Notes in a group whose header is in place that none from `since` up to the one before it has an entry of the metadata.
+/// Writes the note that no group from `since` up to the previous one has a metadata entry. The header must already be in `group`.
 pub(crate) fn write(header: &GroupHeader, since: Sequence, group: &mut [u8]) {
     let header_crc = GroupHeader::crc_at(group);
     let Some(note) = place(header).and_then(|place| group.get_mut(place)) else { return };
@@ -22,16 +22,16 @@ pub(crate) fn write(header: &GroupHeader, since: Sequence, group: &mut [u8]) {
     put(note, CRC_PLACE, &crc.to_le_bytes());
 }
 
-/// What was noted in the group; none if that is damaged, or nothing was.
+/// Reads the group's note. Returns `None` if it is missing or damaged.
 pub(crate) fn read(header: &GroupHeader, group: &[u8]) -> Option<Sequence> {
     let note = group.get(place(header)?)?;
     let crc = crc32c::crc32c_append(GroupHeader::crc_at(group), &note[..CRC_PLACE]);
     let since = Sequence(u64_at(note, 0));
-    // The first group has number 1: zeroes are no note, whatever the CRC of the header.
+    // The first group has number 1, so zeroes are never a note, whatever the header's CRC.
     (crc == u32_at(note, CRC_PLACE) && since > Sequence::ZERO).then_some(since)
 }
 
-/// Where the note lies within the group, if there is room for it.
+/// Returns the range of the note within the group, if it fits.
 fn place(header: &GroupHeader) -> Option<Range<usize>> {
     let start = header.directory_range().end;
     let end = start + NOTE_BYTES;

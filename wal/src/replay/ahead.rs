@@ -1,4 +1,4 @@
-//! What lies behind damage: decides between rot and a torn tail, and counts what a cut removes.
+//! Scans the log after damage, to distinguish corruption from a torn tail and to count what a truncation removes.
 
 use super::source::{LogSource, ReadWindow, usable_bytes};
 use super::{ReplayConfig, ReplayError};
@@ -6,42 +6,42 @@ use crate::block::{BLOCK_BYTES, is_zero};
 use crate::group::{self, GroupHeader, Sequence};
 use crate::segment::shared::{TABLE_BYTES, Table};
 
-/// A place in a log.
+/// A position in a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Place {
     pub(super) file: u32,
     pub(super) position: u64,
 }
 
-/// What was found from a place on; only as much as was needed, see [`look_ahead`].
+/// The result of a scan, which may have stopped early; see [`look_ahead`].
 #[derive(Debug, Default)]
 pub(super) struct Ahead {
     /// The first group of this log with an intact header.
     pub(super) first: Option<(Place, Sequence)>,
-    /// The highest mark in an intact header, or the one known before.
+    /// The highest durable LSN in an intact header, or the one known before.
     pub(super) durable_upto: Sequence,
     pub(super) groups_complete: u32,
     pub(super) groups_damaged: u32,
-    /// Blocks that are neither zero nor part of an intact group, of this log or of what the file held before.
+    /// Blocks that are neither zero nor part of an intact group, whether of this log or of the file's old contents.
     pub(super) blocks_unknown: u64,
 }
 
-/// What is looked for.
+/// The parameters of a scan.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Search {
     pub(super) from: Place,
-    /// Groups behind this one.
+    /// Only groups after this one count.
     pub(super) after: Sequence,
-    /// The highest mark known so far.
+    /// The highest durable LSN known so far.
     pub(super) durable_upto: Sequence,
-    /// The last group hit by the damage, if it is known before a group behind it has been found.
+    /// The last group hit by the damage, if that is known before a later group is found.
     pub(super) lost_upto: Option<Sequence>,
 }
 
-/// Scans, block by block, for groups of this log, from a place to the end of its last file.
+/// Scans block by block for groups of this log, from a position to the end of its last file.
 ///
-/// Ends early once all that the damage hit is known to have been durable: it is rot then. Otherwise every block has been
-/// looked at.
+/// Stops early once everything that the damage hit is known to have been durable, which makes it corruption. Otherwise every block is
+/// examined.
 pub(super) fn look_ahead(
     config: &ReplayConfig,
     source: &mut dyn LogSource,
@@ -67,7 +67,7 @@ pub(super) fn look_ahead(
             let is_zero = is_zero(block);
             let may_be_table = Table::begins(block);
             let Ok(header) = GroupHeader::decode(block, config.salt) else {
-                // It stays behind a file that was shared, also when that is used again.
+                // The table stays at the end of a formerly linked file, even when the file is reused.
                 if may_be_table && Table::decode(window.peek(source, file, position, TABLE_BYTES)?).is_some()
                 {
                     position += TABLE_BYTES as u64;
@@ -91,8 +91,8 @@ pub(super) fn look_ahead(
                 }
                 position += length as u64;
             } else if !ours && is_complete {
-                // Of another log, or of what the file held before. Only where its last byte still stands has nothing of this
-                // log been written over it.
+                // A group of another log, or of the file's old contents. It can be skipped only if it is complete, which shows that this
+                // log has not overwritten any of it.
                 position += length as u64;
             } else {
                 ahead.blocks_unknown += 1;

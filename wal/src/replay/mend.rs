@@ -1,7 +1,7 @@
-//! Headers with wrong bits where no mark says that their groups were durable, as of the newest group of every log.
+//! Repairs single-bit errors in the headers of groups that no durable LSN covers, such as the newest group of every log.
 //!
-//! A header lies in one sector, which a disk writes whole or not at all: no write that was cut short leaves one with wrong bits. A
-//! single one is put right, and the log goes on. There is no doubt which one it is, because any two intact headers differ in several.
+//! A header lies within one sector, which a disk writes atomically, so a torn write never leaves one with wrong bits. A single wrong bit is
+//! corrected and replay continues. The correction is unambiguous, because any two intact headers differ in several bits.
 
 use super::ahead::Place;
 use super::source::{LogSource, ReadWindow};
@@ -12,17 +12,17 @@ use crate::group::{GROUP_HEADER_BYTES, GroupHeader};
 /// What is left of the expected group's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HeaderLeft {
-    /// Nothing that can be recognised.
+    /// Nothing recognisable.
     Nothing,
-    /// Enough to know that it was there.
+    /// Enough to know that the header was there.
     Part,
-    /// All but one bit, which has been put right.
+    /// Everything but one bit, which has been corrected.
     All,
 }
 
 impl Replay {
-    /// Looks for the expected group's header at its place and at the beginning of the next file. Where one bit of it is wrong, the
-    /// window has it right from now on, and the group is expected there.
+    /// Searches for the expected group's header at its position and at the start of the next file. If one bit is wrong, corrects it in the
+    /// window and moves there.
     pub(super) fn mend_header(&mut self, source: &mut dyn LogSource) -> Result<HeaderLeft, ReplayError> {
         let mut left = HeaderLeft::Nothing;
         let next = Place { file: self.place.file + 1, position: 0 };

@@ -1,20 +1,19 @@
-//! Recovery of one log: gives its groups in order, tells rot from a torn tail, and cuts only the latter.
+//! Recovers one log: returns its commit groups in order, distinguishes corruption from a torn tail, and truncates only the latter.
 //!
-//! Writes in flight may reach the disk in any order and in part, so behind the last group that was acknowledged there
-//! may be holes with intact groups behind them. Every header says how far everything was durable when it was written;
-//! let D be the highest such mark in any intact header, also behind the damage. Damage up to D is **rot**: it was
-//! durable once, so it is reported, skipped and never cut. Damage above D is a **torn tail**: the log ends there.
+//! In-flight writes may reach the disk in any order and in part, so after the last acknowledged group there may be holes followed by intact
+//! groups. Every header records the durable LSN at the time of its write. Let D be the highest one in any intact header, including those
+//! after the damage. Damage up to D is **corruption**: the data was once durable, so it is reported and skipped, never truncated. Damage
+//! above D is a **torn tail**: the log ends there.
 //!
-//! What the device does not give is damaged like anything else: a sector that was being written when the power went may read as an
-//! error. No loss of power takes a file from the middle of the log, though. What stood in one is rot, whatever the marks say. So is
-//! damage beside an intact header, in the same sector: no write was cut short there. A few votes without records fit such a sector.
-//! And a header above D in which one bit is wrong is read as it was written.
+//! Unreadable data counts as ordinary damage, because a sector that was being written during a power failure may return a read error. There
+//! are exceptions regardless of D. A file missing from the middle of the log is corruption, since no power failure removes one. So is
+//! damage in the same sector as an intact header, since no write is torn there; a few votes without records fit into such a sector. And a
+//! header above D with a single wrong bit is repaired.
 //!
-//! A group is where it should be if it has the expected sequence and names the header CRC of the group before. When the
-//! file in hand has no such group at the expected place but the next file begins with it, the log went on there.
-//! Files are used again without being zeroed: what a file held before never passes, nor do bytes of older generations or
-//! other data directories, because all three are in the header. Where the first files have been recycled, the log begins
-//! with whatever group the first file that is left begins with.
+//! A group is in its right position if it has the expected sequence and names the header CRC of the previous group. If the current file has
+//! no such group at the expected position but the next file begins with it, the log continued there. Files are reused without being zeroed.
+//! A file's old contents never pass for valid, nor do bytes of older generations or other data directories, because the header identifies
+//! all three. If the first files have been recycled, the log begins with the first group of the first remaining file.
 
 mod ahead;
 mod mend;
@@ -32,10 +31,10 @@ use ahead::{Ahead, Place, Search, look_ahead};
 use mend::HeaderLeft;
 use source::{ReadWindow, usable_bytes};
 
-/// Bytes read at a time, unless a single group is larger. A group that is cut at the end of a piece is copied into the next,
-/// and takes memory in both as long as batches of either are kept.
+/// Bytes read at a time, unless a single group is larger. A group that straddles two chunks is copied into the second, and takes memory in
+/// both as long as batches of either are kept.
 const WINDOW_BYTES: usize = 4 << 20;
-/// The smallest piece that a disk writes whole or not at all.
+/// The unit that a disk writes atomically.
 const SECTOR_BYTES: usize = 512;
 
 /// Which log is replayed, and from where.
@@ -47,32 +46,31 @@ pub struct ReplayConfig {
     pub log: LogId,
     /// The data directory's secret.
     pub salt: LogSalt,
-    /// The first file that exists. If it is not 0, those before it have been recycled, which is done only once the first
-    /// group of this one is durable: damage to that is rot.
+    /// The first file that exists. If it is not 0, the earlier ones have been recycled. That happens only once this file's first group is
+    /// durable, so damage to that group is corruption.
     pub first_file: u32,
-    /// The last file that exists. What stood in one between that does not is rot.
+    /// The last file that exists. A missing file between the first and the last is corruption.
     pub last_file: u32,
-    /// The log's last group, if a former start has replayed and served it: everything up to there is known to have been
-    /// durable, whatever the headers say, and nothing behind it belongs to the log, however intact, because that start
-    /// went on without it. `None` when no start has.
+    /// The log's last group, if a previous run has replayed and served the log. Everything up to it was durable, whatever the headers say.
+    /// Nothing after it belongs to the log, however intact, because that run continued without it.
     pub served_upto: Option<Sequence>,
 }
 
 impl ReplayConfig {
-    /// Whether a group that was found in file `file` was written there by this log, since the file is used.
+    /// Returns whether a group found in file `file` was written there by this log, in the file's current use.
     fn owns(&self, header: &GroupHeader, file: u32) -> bool {
         header.is_of(self.generation, self.log, file)
     }
 }
 
-/// Why replay cannot go on, although what is stored may be whole.
+/// The reason why replay cannot continue, although the stored data may be intact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplayError {
-    /// A read was refused, and not because the device has lost what was stored there.
+    /// A read failed for a reason other than data loss on the device.
     Read {
         /// The file's number.
         file: u32,
-        /// Where, in bytes.
+        /// The byte position of the read.
         position: u64,
         /// How it failed.
         error: ReadFailed,
@@ -103,40 +101,40 @@ impl fmt::Display for ReplayError {
 
 impl core::error::Error for ReplayError {}
 
-/// What the next file says of a group that is not at its place.
+/// Whether the next file holds a group that is missing at its expected position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum NextFile {
-    /// It begins with that group: the log went on there.
+    /// The next file begins with that group, so the log continued there.
     HasIt,
-    /// It does not, or there is none.
+    /// The next file does not begin with that group, or does not exist.
     LacksIt,
-    /// Nobody knows: its beginning cannot be read, or it is gone although there are files behind it.
+    /// Unknown: the next file's beginning is unreadable, or the file is missing although later ones exist.
     Unreadable,
 }
 
-/// Replay of one log. The owner calls [`Self::next_group`] until it gives none, then [`Self::finish`].
+/// The replay of one log. The owner calls [`Self::next_group`] until it returns `None`, then [`Self::finish`].
 #[derive(Debug)]
 pub struct Replay {
     config: ReplayConfig,
     window: ReadWindow,
-    /// For looking ahead of it.
+    /// A second window for scanning ahead.
     window_ahead: ReadWindow,
     /// Where the expected group should start.
     place: Place,
     expected: Sequence,
-    /// Whether the log's beginning was recycled and no group has been found yet: which one is the first is not known.
+    /// Whether the log's beginning was recycled and its first group has not been determined yet.
     is_searching: bool,
-    /// Header CRC of the group before; unknown at a recycled beginning and behind rot.
+    /// Header CRC of the previous group. Unknown at a recycled beginning and after corruption.
     previous_crc: Option<u32>,
     is_ended: bool,
     report: ReplayReport,
 }
 
 impl Replay {
-    /// Begins at the first file.
+    /// Starts a replay at the first file.
     ///
     /// # Panics
-    /// When the first file lies behind the last.
+    /// Panics if the first file is after the last.
     #[must_use]
     pub fn new(config: ReplayConfig) -> Self {
         assert!(config.first_file <= config.last_file, "no files to replay");
@@ -164,10 +162,10 @@ impl Replay {
         }
     }
 
-    /// The next group, or none at the log's end.
+    /// Returns the next group, or `None` at the end of the log.
     ///
     /// # Errors
-    /// When what the log holds cannot be known. Replay is over then.
+    /// Returns an error if the log's contents cannot be determined. That ends the replay.
     pub fn next_group(&mut self, source: &mut dyn LogSource) -> Result<Option<ReplayedGroup>, ReplayError> {
         if self.is_searching {
             self.find_beginning(source)?;
@@ -193,41 +191,40 @@ impl Replay {
                 self.report.end = (file, group.range.end);
                 return Ok(Some(group));
             }
-            // There was more damage than that.
+            // The group had more damage than the repaired header bit.
             self.report.mended.retain(|mended| mended.sequence != header.sequence);
         }
         Ok(None)
     }
 
-    /// Damage found so far to what was durable.
+    /// Returns the corruption found so far in data that was durable.
     #[must_use]
     pub fn rot(&self) -> &[Rot] {
         &self.report.rot
     }
 
-    /// The highest mark seen so far: all up to here was durable for certain.
+    /// Returns the highest durable LSN seen so far. Everything up to it was certainly durable.
     #[must_use]
     pub fn durable_upto(&self) -> Sequence {
         self.report.durable_upto
     }
 
-    /// What was found.
+    /// Returns the replay's report.
     ///
-    /// The last groups, those above [`durable_upto`](ReplayReport::durable_upto), may have been given although their
-    /// writes never completed. Before anything is built on them the owner must write them again, durably, or a power
-    /// failure could take back what was already shown. A sync is not enough: after one that failed, the next may succeed
-    /// without having written anything.
+    /// The groups above [`durable_upto`](ReplayReport::durable_upto) may have been returned although their writes never completed. The
+    /// owner must rewrite them durably before relying on them, or a power failure could lose data that was already visible. A sync is not
+    /// enough: after a failed sync, the next may succeed without having written anything.
     ///
     /// # Panics
-    /// When replay has not come to the log's end.
+    /// Panics if replay has not reached the end of the log.
     #[must_use]
     pub fn finish(self) -> ReplayReport {
         assert!(self.is_ended, "replay has not come to its end");
         self.report
     }
 
-    /// Expects the group that the first file begins with, where those before it were recycled; if that is lost, the first
-    /// group that is found.
+    /// Determines the first group of a log whose beginning was recycled: the one that the first file begins with or, if that is lost, the
+    /// first one found.
     fn find_beginning(&mut self, source: &mut dyn LogSource) -> Result<(), ReplayError> {
         self.is_searching = false;
         let place @ Place { file, position } = self.place;
@@ -259,7 +256,7 @@ impl Replay {
         Ok(())
     }
 
-    /// The header decoded at `place`, if it is the expected group's.
+    /// Returns the decoded header if it is that of the expected group.
     fn expected_header(
         &self,
         place: Place,
@@ -280,7 +277,7 @@ impl Replay {
         self.config.owns(header, file) && header.sequence == self.expected && is_in_chain
     }
 
-    /// The group in hand, and moves behind it; none if it is lost or the log ends before it.
+    /// Reads the current group and advances past it. Returns `None` if it is lost or the log ends before it.
     fn read_group(
         &mut self,
         source: &mut dyn LogSource,
@@ -320,7 +317,7 @@ impl Replay {
                 return Ok(None);
             }
             if is_past_mark && is_unreadable {
-                // What is given past the mark has to be written again, and this group cannot be.
+                // Groups returned beyond the durable LSN must be rewritten, and this one cannot be.
                 (intact, lost) = (None, Lost::Groups);
             }
             self.report.rot.push(Rot { file, position, first: sequence, last: sequence, lost });
@@ -338,7 +335,7 @@ impl Replay {
         Ok(entries.map(|entries| ReplayedGroup { sequence, file, range, entries, no_metadata_since }))
     }
 
-    /// Whether the log went on in the next file; if so, that is where the expected group now should start.
+    /// Checks whether the log continued in the next file, and if so moves there.
     fn look_into_next_file(&mut self, source: &mut dyn LogSource) -> Result<NextFile, ReplayError> {
         if self.place.file == self.config.last_file {
             return Ok(NextFile::LacksIt);
@@ -355,7 +352,7 @@ impl Replay {
         Ok(if is_unreadable { NextFile::Unreadable } else { NextFile::LacksIt })
     }
 
-    /// Nothing stands where the expected group should: rot, a torn tail, or simply the end.
+    /// Handles a missing group, which means corruption, a torn tail or simply the end of the log.
     fn pass_missing_group(
         &mut self,
         source: &mut dyn LogSource,
@@ -382,7 +379,7 @@ impl Replay {
                 lost_upto = lost_upto.max(self.last_owned(last));
                 self.report.is_end_lost |= ahead.first.is_none();
             } else {
-                // If the log ends here, this may have been a group of it.
+                // If the log ends here, the unreadable block may have been one of its groups.
                 ahead.groups_damaged += 1;
             }
         }
@@ -403,8 +400,8 @@ impl Replay {
         Ok(())
     }
 
-    /// Where the expected group may stand although nothing can be read there: at its place, or at the beginning of the next file,
-    /// if no later group stands in this one.
+    /// Returns an unreadable position at which the expected group may be: its own, or the start of the next file if no later group is in
+    /// this one.
     fn unreadable_place(&self, next_file: NextFile, ahead: &Ahead) -> Option<Place> {
         let Place { file, position } = self.place;
         if self.window.lacks(file, position, BLOCK_BYTES) {
@@ -414,17 +411,17 @@ impl Replay {
         (next_file == NextFile::Unreadable && is_last_here).then_some(Place { file: file + 1, position: 0 })
     }
 
-    /// Whether a group of this number belongs to the log: none does behind where a former start served it up to.
+    /// Returns whether a group of this number belongs to the log. None does after the last one that a previous run served.
     fn is_owned(&self, sequence: Sequence) -> bool {
         self.last_owned(sequence) == sequence
     }
 
-    /// `sequence`, or the log's last group if that lies before it.
+    /// Clamps `sequence` to the last group that a previous run served.
     fn last_owned(&self, sequence: Sequence) -> Sequence {
         self.config.served_upto.map_or(sequence, |last| sequence.min(last))
     }
 
-    /// Reports the groups from the expected one to `last` as rotten, if there are any.
+    /// Reports the groups from the expected one to `last` as corrupt, if there are any.
     fn report_missing(&mut self, from: Place, last: Sequence) {
         if self.expected <= last {
             let Place { file, position } = from;
@@ -448,7 +445,7 @@ impl Replay {
     }
 }
 
-/// Whether some of what is lost of a group stood in the sector of its header, which is intact.
+/// Returns whether some of a group's lost data was in the same sector as its intact header.
 fn is_beside_header(header: &GroupHeader, lost: &Lost) -> bool {
     match lost {
         Lost::Entries(damaged) => damaged.iter().any(|head| head.range().end <= SECTOR_BYTES),

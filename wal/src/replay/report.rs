@@ -1,4 +1,4 @@
-//! What replay gives and tells: groups, damage, and where the log ends.
+//! The results of replay: commit groups, damage, and the end of the log.
 
 use core::ops::Range;
 
@@ -6,97 +6,97 @@ use bytes::Bytes;
 
 use crate::group::{EntryHead, Sequence};
 
-/// A group that survived, or what did of it.
+/// A replayed commit group, or its intact part.
 #[derive(Clone, Debug)]
 pub struct ReplayedGroup {
     /// The group.
     pub sequence: Sequence,
     /// The file it lies in.
     pub file: u32,
-    /// Where it lies in that file, in bytes: whole blocks.
+    /// The group's byte range in that file, in whole blocks.
     pub range: Range<u64>,
-    /// Its intact entries in order; the bytes are empty unless its kind has any.
+    /// The intact entries, in order. The bytes are empty for kinds without a payload.
     pub entries: Vec<(EntryHead, Bytes)>,
-    /// No group of the log from this one up to the one before has an entry of the topic metadata; none where that is not known.
+    /// No group from this sequence up to the previous group has a metadata entry. `None` if that is unknown.
     pub no_metadata_since: Option<Sequence>,
 }
 
-/// Damage to what was durable.
+/// Corruption of data that was durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rot {
     /// The file's number.
     pub file: u32,
-    /// Where it begins, in bytes.
+    /// The byte position at which the damage begins.
     pub position: u64,
     /// The first group hit.
     pub first: Sequence,
     /// The last group hit.
     pub last: Sequence,
-    /// What is lost of them.
+    /// What is lost of these groups.
     pub lost: Lost,
 }
 
-/// What rot took.
+/// The data lost to corruption.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Lost {
-    /// These entries of one group; all others were given.
+    /// These entries of one group. All its other entries were returned.
     Entries(Vec<EntryHead>),
-    /// Whole groups whose directories cannot be read: any partition of the log may be hit.
+    /// Whole groups whose directories are unreadable. Any partition of the log may be affected.
     Groups,
 }
 
-/// A torn tail that was removed. All of it was written by this log, or may have been: it may have been acknowledged.
+/// A torn tail that was removed. All of it was or may have been written by this log, so it may have been acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cut {
     /// The file's number.
     pub file: u32,
     /// Where the log now ends, in bytes.
     pub position: u64,
-    /// The first group that is gone.
+    /// The first group that was removed.
     pub first: Sequence,
-    /// Groups behind the cut that are intact.
+    /// Number of intact groups after the cut.
     pub groups_complete: u32,
-    /// Groups from the cut on whose header is intact but not all else, and the first if its header is damaged or the device does not
-    /// give it.
+    /// Number of groups from the cut on that have an intact header but other damage, plus the first if its header is damaged or unreadable.
     pub groups_damaged: u32,
-    /// Blocks from the cut on that are neither zero nor of a group that can be recognised. In a file that is used again
-    /// the rest of a former group that was written over in part is among them: alone they are no sign of a loss.
+    /// Number of blocks from the cut on that are neither zero nor part of a recognisable group. In a reused file they include the rest of a
+    /// partly overwritten old group, so on their own they do not indicate a loss.
     pub blocks_unknown: u64,
 }
 
-/// A byte in which one bit was wrong, in the header of a group that was given. No mark said that the group was durable: without this
-/// byte it would have been taken for the rest of a write that was cut short.
+/// A corrected single-bit error in the header of a returned group. No durable LSN covered the group, so without the correction it would
+/// have been taken for a torn write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mended {
     /// The file's number.
     pub file: u32,
-    /// Where the byte lies in that file.
+    /// The position of the corrected byte in that file.
     pub position: u64,
     /// The group.
     pub sequence: Sequence,
-    /// The byte as it was written.
+    /// The byte's correct value.
     pub byte: u8,
 }
 
-/// What replay found.
+/// The summary of a replay.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplayReport {
-    /// Groups given.
+    /// Number of groups returned.
     pub groups: u64,
-    /// The last group given; 0 if none was.
+    /// The last group returned, or 0 if there was none.
     pub last_sequence: Sequence,
-    /// Where the log ends: the file, and the byte behind its last group.
+    /// The end of the log: the file, and the position after its last group.
     pub end: (u32, u64),
-    /// The highest mark seen: all up to here was durable for certain.
+    /// The highest durable LSN seen. Everything up to it was certainly durable.
     pub durable_upto: Sequence,
-    /// The log was closed in order.
+    /// Whether the log was closed cleanly.
     pub closed: bool,
-    /// What was cut, if that was anything but zeroes or whole groups of another generation or of what the file held before.
+    /// What was truncated, unless that was only zeroes, or whole groups of another generation or of the file's old contents.
     pub cut: Option<Cut>,
-    /// Damage to what was durable, in order.
+    /// The corruption of durable data, in order.
     pub rot: Vec<Rot>,
-    /// A file is gone behind which no group is left: nobody knows how many there were, and it may come back.
+    /// A file is missing and no group follows it. The number of lost groups is unknown, and the file may come back.
     pub is_end_lost: bool,
-    /// Damage that has cost nothing, in order. It is still there: the owner must put it right before the groups count as durable.
+    /// Corrected errors that lost no data, in order. They are still on disk, and the owner must fix them before the groups count as
+    /// durable.
     pub mended: Vec<Mended>,
 }

@@ -1,4 +1,4 @@
-//! What replay reads from: the files of one log, a bounded piece at a time.
+//! Reads the files of one log for replay, a bounded chunk at a time.
 
 use core::fmt;
 use std::collections::BTreeSet;
@@ -8,12 +8,13 @@ use bytes::{Bytes, BytesMut};
 use super::ReplayError;
 use crate::block::BLOCK_BYTES;
 
-/// What blocks read as that the device does not give: no header, no end of a log, and hardly anybody's records.
+/// The filler for unreadable blocks. It looks like neither a header nor the end of a log, and is unlikely to match real records.
 const UNREADABLE: u8 = 0xe7;
-/// So many of them are a few bad places. More are a device that fails, of which nothing is concluded: it may come to itself.
+/// Up to this many unreadable blocks count as isolated bad sectors. More indicate a failing device that may yet recover, so no conclusions
+/// are drawn.
 const UNREADABLE_BLOCKS_MAX: usize = 256;
 
-/// A read failed; the number is the operating system's.
+/// A failed read, with the operating system's error number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadFailed {
     /// The error's number (`errno`).
@@ -21,7 +22,7 @@ pub struct ReadFailed {
 }
 
 impl ReadFailed {
-    /// Whether the device does not give what was stored there (`EIO`), which says nothing of what lies beside it.
+    /// Returns whether the device could not return the stored data (`EIO`), which says nothing about neighbouring data.
     const fn is_of_device(self) -> bool {
         const EIO: i32 = 5;
         self.errno == EIO
@@ -36,22 +37,22 @@ impl fmt::Display for ReadFailed {
 
 impl core::error::Error for ReadFailed {}
 
-/// The files of one (generation, log), as their owner has them.
+/// Access to the files of one (generation, log), provided by their owner.
 pub trait LogSource {
-    /// Reads from `position` of file `file` into `buffer` and gives how many bytes there were; 0 only at the end.
+    /// Reads from `position` of file `file` into `buffer`. Returns the number of bytes read, which is 0 only at the end.
     ///
     /// # Errors
-    /// When the device or the filesystem refuses.
+    /// Returns an error if the device or the filesystem fails the read.
     fn read_at(&mut self, file: u32, position: u64, buffer: &mut [u8]) -> Result<usize, ReadFailed>;
 
-    /// The size of file `file` in bytes; `None` when it does not exist.
+    /// Returns the size of file `file` in bytes, or `None` if it does not exist.
     ///
     /// # Errors
-    /// When that cannot be known.
+    /// Returns an error if the size cannot be determined.
     fn file_bytes(&mut self, file: u32) -> Result<Option<u64>, ReadFailed>;
 }
 
-/// The whole blocks of file `file`, in bytes; `None` when it is gone, or the device does not even say how large it is.
+/// Returns the size of file `file`, rounded down to whole blocks. `None` if it is missing or the device cannot even report its size.
 pub(super) fn usable_bytes(source: &mut dyn LogSource, file: u32) -> Result<Option<u64>, ReplayError> {
     match source.file_bytes(file) {
         Ok(bytes) => Ok(bytes.map(|bytes| bytes - bytes % BLOCK_BYTES as u64)),
@@ -60,16 +61,16 @@ pub(super) fn usable_bytes(source: &mut dyn LogSource, file: u32) -> Result<Opti
     }
 }
 
-/// A piece of one file, moved forward as it is consumed.
+/// A buffered range of one file, which advances as it is consumed.
 #[derive(Debug)]
 pub(super) struct ReadWindow {
-    /// Bytes read at a time, unless more are asked for.
+    /// Bytes read at a time, unless more are requested.
     window_bytes: usize,
     file: u32,
     /// Where `bytes` start in the file.
     position: u64,
     bytes: BytesMut,
-    /// Blocks that could not be read so far, by file and position. Of a file that is gone, what was asked for.
+    /// Blocks found unreadable so far, by file and position. For a missing file, the positions that were requested.
     unreadable: BTreeSet<(u32, u64)>,
 }
 
@@ -78,13 +79,13 @@ impl ReadWindow {
         Self { window_bytes, file: 0, position: 0, bytes: BytesMut::new(), unreadable: BTreeSet::new() }
     }
 
-    /// Whether some of the `length` bytes at `position` of `file`, which were peeked at, could not be read.
+    /// Returns whether any of the `length` bytes peeked at `position` of `file` were unreadable.
     pub(super) fn lacks(&self, file: u32, position: u64, length: usize) -> bool {
         self.unreadable.range((file, position)..(file, position + length as u64)).next().is_some()
     }
 
-    /// The `length` bytes at `position` of `file`; fewer where the file ends, and if it is gone no more than were read before.
-    /// Blocks that the device does not give are filled with something that is no group.
+    /// Returns the `length` bytes at `position` of `file`: fewer at the end of the file, and only those already buffered if it is missing.
+    /// Unreadable blocks are filled with bytes that cannot be a group.
     pub(super) fn peek(
         &mut self,
         source: &mut dyn LogSource,
@@ -107,7 +108,7 @@ impl ReadWindow {
         Ok(&self.bytes[..length.min(self.bytes.len())])
     }
 
-    /// Puts `bytes` in place of the first ones just peeked at.
+    /// Overwrites the start of the bytes just peeked at with `bytes`.
     pub(super) fn replace(&mut self, bytes: &[u8]) {
         if let Some(first) = self.bytes.get_mut(..bytes.len()) {
             first.copy_from_slice(bytes);
@@ -129,8 +130,7 @@ impl ReadWindow {
         (self.file, self.position) = (file, position);
     }
 
-    /// Fills a fresh buffer, as slices of the former one may have been given away. Where the device refuses, it is asked for one
-    /// block after the other.
+    /// Fills a new buffer, since slices of the previous one may have been handed out. After a device error, reads one block at a time.
     fn read(&mut self, source: &mut dyn LogSource, wanted: usize) -> Result<(), ReplayError> {
         let mut filled = self.bytes.len();
         let mut bytes = BytesMut::zeroed(wanted);

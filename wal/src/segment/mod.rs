@@ -1,6 +1,6 @@
-//! Segment files: record batches byte for byte as produced, back to back, and the sparse index beside a sealed one.
+//! Segment files, which hold record batches back to back exactly as produced, and the sparse index of a sealed segment.
 //!
-//! How many bytes of a segment count stands in its partition's state; what lies behind them is void.
+//! The partition's state records how many bytes of a segment are valid. Anything after them is void.
 
 mod index;
 mod scan;

@@ -1,4 +1,4 @@
-//! Walks the batches of a piece of a segment and proves each.
+//! Iterates over the batches in a chunk of a segment and verifies each.
 
 use core::fmt;
 use core::iter::FusedIterator;
@@ -7,45 +7,45 @@ use core::ops::Range;
 use ringmain_wire::batch::{self, BatchError, BatchHeader, HEADER_BYTES};
 use ringmain_wire::ids::Offset;
 
-/// A whole batch whose length and CRC are right.
+/// A whole batch with a valid length and CRC.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScannedBatch {
     /// Its header.
     pub header: BatchHeader,
-    /// Where it lies within the bytes that are scanned.
+    /// Its range within the scanned bytes.
     pub range: Range<usize>,
 }
 
-/// Why a scan has given its last batch.
+/// The reason why a scan ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ScanEnd {
     /// The bytes end with the last batch.
     Done,
-    /// The batch behind those given goes on behind the bytes. It is damage where the segment does not hold as many.
+    /// The next batch extends past the scanned bytes. This is damage if the segment is not that long.
     Incomplete {
-        /// Bytes from the start of that batch on that the next scan needs to get further: the whole batch, or its header
-        /// if not even that is there. The batch's own word, up to 2 GiB.
+        /// The bytes that the next scan needs from the start of that batch: the whole batch, or its header if that is incomplete. This is
+        /// the batch's own unverified claim, up to 2 GiB.
         needed_bytes: usize,
     },
-    /// What stands behind the last batch given is none that could be there.
+    /// The bytes after the last returned batch are not a valid next batch.
     Damaged {
-        /// Where, in bytes from the start of the segment.
+        /// The position of the damage, in bytes from the start of the segment.
         position: u64,
-        /// Why.
+        /// The kind of damage.
         reason: SegmentDamage,
     },
 }
 
-/// Why bytes of a segment are no batch that could stand there.
+/// The reason why bytes of a segment are not a valid next batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SegmentDamage {
     /// The batch itself is damaged.
     Batch(BatchError),
-    /// The batch is intact as far as it is there, but begins before the end of the one before it.
+    /// The batch's header parses, but the batch does not begin where the previous one ends.
     Offset {
         /// The batch's base offset.
         found: Offset,
-        /// The least that it could be.
+        /// The expected base offset.
         expected: Offset,
     },
 }
@@ -63,9 +63,9 @@ impl fmt::Display for SegmentDamage {
 
 impl core::error::Error for SegmentDamage {}
 
-/// Gives the intact batches at the front of some bytes of a segment, in order, and then says why it ended.
+/// An iterator over the intact batches at the front of some bytes of a segment, which then reports why it ended.
 ///
-/// Offsets go on without a gap: nothing rewrites segments yet that would leave one.
+/// The batches' offsets must be contiguous.
 #[derive(Clone, Debug)]
 pub struct Scan<'a> {
     bytes: &'a [u8],
@@ -77,26 +77,26 @@ pub struct Scan<'a> {
 }
 
 impl<'a> Scan<'a> {
-    /// Scans `bytes`, which start with a batch at `position` of the segment. `expected` is its base offset; without it the
-    /// first may begin anywhere.
+    /// Creates a scan of `bytes`, which start with a batch at `position` of the segment. `expected` is that batch's base offset; with
+    /// `None` any is accepted.
     #[must_use]
     pub const fn new(bytes: &'a [u8], position: u64, expected: Option<Offset>) -> Self {
         Self { bytes, position, consumed_bytes: 0, expected, end: None }
     }
 
-    /// Bytes of the batches given so far; the next scan starts behind them.
+    /// Returns the bytes of the batches returned so far. The next scan starts after them.
     #[must_use]
     pub const fn consumed_bytes(&self) -> usize {
         self.consumed_bytes
     }
 
-    /// The offset behind the last batch given, which the next scan expects; what this one was given before the first.
+    /// Returns the offset after the last returned batch, which the next scan expects. Before the first batch, returns the initial value.
     #[must_use]
     pub const fn expected(&self) -> Option<Offset> {
         self.expected
     }
 
-    /// Why there are no more batches; `None` as long as there may be.
+    /// Returns why the scan ended, or `None` while there may be more batches.
     #[must_use]
     pub const fn end(&self) -> Option<ScanEnd> {
         self.end
@@ -116,7 +116,7 @@ impl<'a> Scan<'a> {
             }
             Err(error) => return Err(damaged(SegmentDamage::Batch(error))),
         };
-        // No checksum covers the base offset: only its place among the others tells whether it is sound.
+        // No checksum covers the base offset, so it can be verified only against the previous batch.
         if let Some(expected) = self.expected.filter(|expected| header.base_offset != *expected) {
             return Err(damaged(SegmentDamage::Offset { found: header.base_offset, expected }));
         }

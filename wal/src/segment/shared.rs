@@ -1,9 +1,9 @@
-//! A log file that stays as it is, as a segment of several partitions: the table behind it says where the batches of each one lie.
+//! The format of a log file that is kept as a linked segment of several partitions. A table at its end locates each partition's batches.
 //!
-//! Each of them has a name of its own for the file (a hard link). Its batches, read one after the other, are what a segment of its own
-//! would hold, and all positions in indexes and messages count so.
+//! Each partition has its own hard link to the file. Its batches, concatenated, are what a regular segment would hold, and all positions in
+//! indexes and messages refer to that concatenation.
 //!
-//! The table stands twice behind the log file's last block, [`TABLE_BYTES`] each time. Integers are little endian:
+//! The table is stored twice after the log file's last block, [`TABLE_BYTES`] each time. Integers are little endian:
 //!
 //! | field | bytes | field | bytes |
 //! |---|---|---|---|
@@ -18,7 +18,7 @@ use crate::layout::{Reader, put_count};
 
 /// Bytes of one copy of the table.
 pub const TABLE_BYTES: usize = 32 << 10;
-/// Bytes by which a log file grows when it is shared.
+/// Bytes by which a log file grows when it is linked.
 pub const TRAILER_BYTES: usize = 2 * TABLE_BYTES;
 
 /// `RMSH`, and format version 1.
@@ -27,35 +27,35 @@ const CRC_PLACE: usize = TABLE_BYTES - 4;
 const PART_BYTES: usize = 32;
 const PIECE_BYTES: usize = 8;
 
-/// Which partitions have which bytes of a file.
+/// Maps partitions to their byte ranges in a linked file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Table {
-    /// One for each partition.
+    /// One part per partition.
     pub parts: Vec<Part>,
 }
 
-/// The batches of one partition in a shared file.
+/// The batches of one partition in a linked file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Part {
-    /// Whose.
+    /// The partition.
     pub partition: PartitionId,
     /// Offset of the first record.
     pub base: Offset,
-    /// Where they lie, in the order of their offsets, which is that in the file.
+    /// The batches' byte ranges, in offset order, which is also file order.
     pub pieces: Vec<Piece>,
 }
 
-/// Bytes of a file that follow each other.
+/// A contiguous byte range of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Piece {
-    /// Where they begin.
+    /// The start of the range.
     pub position: u32,
-    /// How many they are.
+    /// The length of the range.
     pub length: u32,
 }
 
 impl Piece {
-    /// The position behind it.
+    /// Returns the position after the range.
     #[must_use]
     pub const fn end(self) -> u64 {
         self.position as u64 + self.length as u64
@@ -63,7 +63,7 @@ impl Piece {
 }
 
 impl Table {
-    /// Both copies, ready to be written; none where it has too many pieces.
+    /// Encodes both copies of the table. Returns `None` if it has too many ranges to fit.
     #[must_use]
     pub fn encode(&self) -> Option<Bytes> {
         let mut out = BEGINNING.to_vec();
@@ -95,7 +95,7 @@ impl Table {
         block.starts_with(&BEGINNING)
     }
 
-    /// The copy that `bytes` begin with; none where it is damaged.
+    /// Decodes the copy of the table at the start of `bytes`. Returns `None` if it is damaged.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (covered, crc) = bytes.get(..TABLE_BYTES)?.split_at(CRC_PLACE);
@@ -115,14 +115,14 @@ impl Table {
         Some(Self { parts })
     }
 
-    /// The first intact copy at the end of a file that is at hand whole, or of its last bytes.
+    /// Decodes the first intact copy of the table, given a whole file or its last bytes.
     #[must_use]
     pub fn at_end(file: &[u8]) -> Option<Self> {
         let trailer = &file[file.len().checked_sub(TRAILER_BYTES)?..];
         trailer.chunks(TABLE_BYTES).find_map(Self::decode)
     }
 
-    /// The part that is the segment of `partition` which begins at `base`.
+    /// Returns the part that is the segment of `partition` with base offset `base`.
     #[must_use]
     pub fn into_part(self, partition: PartitionId, base: Offset) -> Option<Part> {
         self.parts.into_iter().find(|part| (part.partition, part.base) == (partition, base))
@@ -130,13 +130,13 @@ impl Table {
 }
 
 impl Part {
-    /// Bytes of its batches.
+    /// Returns the total size of the part's batches.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.pieces.iter().map(|piece| u64::from(piece.length)).sum()
     }
 
-    /// Where in the file `length` bytes of the segment lie from `position` on, as far as it has them.
+    /// Maps `length` bytes of the segment from `position` on to ranges of the file, up to the segment's end.
     pub fn locate(&self, position: u64, length: usize) -> impl Iterator<Item = Piece> {
         let end = position.saturating_add(length as u64);
         let mut passed = 0;
@@ -144,7 +144,7 @@ impl Part {
             let start = passed;
             passed += u64::from(piece.length);
             let (from, to) = (position.max(start), end.min(passed));
-            // Both lie within the piece, whose end has 32 bits.
+            // Both lie within the range, whose end fits 32 bits.
             (from < to).then(|| Piece {
                 position: piece.position + (from - start) as u32,
                 length: (to - from) as u32,
@@ -152,10 +152,10 @@ impl Part {
         })
     }
 
-    /// Fills `buffer` with the segment from `position` on, as far as it goes, and says how far. `read` does the same with the file.
+    /// Reads the segment from `position` on into `buffer` and returns the number of bytes read. `read` does the same for the file.
     ///
     /// # Errors
-    /// The first one of `read`.
+    /// Returns the first error of `read`.
     pub fn read<E>(
         &self,
         position: u64,
@@ -173,7 +173,7 @@ impl Part {
         Ok(filled)
     }
 
-    /// All of the segment, out of a file that is at hand whole.
+    /// Extracts the whole segment from the contents of the file.
     #[must_use]
     pub fn gather(&self, file: &[u8]) -> Vec<u8> {
         let pieces =

@@ -1,4 +1,4 @@
-//! Fields and counted lists of a partition's state, to bytes and back.
+//! Encodes and decodes the fields and counted lists of a partition's state.
 
 use ringmain_wire::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, ProducerSequence};
 
@@ -20,9 +20,9 @@ const PRODUCER_BYTES: usize = 14;
 const BATCH_BYTES: usize = 24;
 
 const FLAG_READ_ONLY: u32 = 1;
-/// Only in the format of compacted partitions; else the version says so.
+/// Used only in the compacted format. Otherwise the version indicates replication.
 const FLAG_REPLICATED: u32 = 2;
-/// Only there, too.
+/// The replica may lack tombstones. Used only in the compacted format.
 const FLAG_FORGETFUL: u32 = 4;
 
 pub(super) fn encode(state: &PartitionState) -> Vec<u8> {
@@ -96,7 +96,7 @@ pub(super) fn encode(state: &PartitionState) -> Vec<u8> {
     out
 }
 
-/// The kind of entry for these bytes: one that versions refuse which could not read them.
+/// Returns the entry kind for an encoded state, chosen so that versions that cannot read the state reject the entry.
 pub(crate) fn entry_kind_of(state: &[u8]) -> EntryKind {
     match Reader::new(state).u32() {
         Some(FORMAT_VERSION_SHARED) => EntryKind::SharedState,
@@ -106,7 +106,7 @@ pub(crate) fn entry_kind_of(state: &[u8]) -> EntryKind {
     }
 }
 
-/// The state as its fields say; whether they fit each other is not looked at.
+/// Decodes a state without checking that its fields are consistent.
 pub(super) fn decode(bytes: &[u8]) -> Result<PartitionState, StateDamage> {
     let Some(rest) = bytes.strip_prefix(&FORMAT_VERSION_SHARED.to_le_bytes()) else {
         return decode_unshared(bytes);
@@ -126,7 +126,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<PartitionState, StateDamage> {
     Ok(state)
 }
 
-/// All but which of its segments share their files.
+/// Decodes everything except the list of linked segments.
 fn decode_unshared(bytes: &[u8]) -> Result<PartitionState, StateDamage> {
     let Some(rest) = bytes.strip_prefix(&FORMAT_VERSION_TRANSACTIONAL.to_le_bytes()) else {
         return decode_rest(Reader::new(bytes));
@@ -136,7 +136,7 @@ fn decode_unshared(bytes: &[u8]) -> Result<PartitionState, StateDamage> {
     Ok(PartitionState { transactions: Some(transactions), ..decode_rest(reader)? })
 }
 
-/// All but its transactions.
+/// Decodes the part after the transactions.
 fn decode_rest(mut reader: Reader<'_>) -> Result<PartitionState, StateDamage> {
     let version = match reader.u32() {
         Some(known @ (FORMAT_VERSION | FORMAT_VERSION_REPLICATED | FORMAT_VERSION_COMPACTED)) => known,
@@ -162,12 +162,12 @@ fn decode_rest(mut reader: Reader<'_>) -> Result<PartitionState, StateDamage> {
     if !reader.is_empty() {
         return Err(StateDamage::Bounds);
     }
-    // A partition that was not compacted has a format that more versions read.
+    // An uncompacted partition must use an older format, which more versions can read.
     let is_its_format = is_compacted == state.is_compacted() && has_forgotten == state.has_forgotten();
     if is_its_format { Ok(state) } else { Err(StateDamage::Order) }
 }
 
-/// What stands between the flags and the fields of replication.
+/// Decodes the fields between the flags and the replication state.
 fn decode_fields(reader: &mut Reader<'_>, is_compacted: bool) -> Option<PartitionState> {
     let segment_bytes = if is_compacted { COMPACTED_SEGMENT_BYTES } else { SEGMENT_BYTES };
     Some(PartitionState {

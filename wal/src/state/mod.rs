@@ -1,28 +1,28 @@
-//! The state of a partition at its settled end: what a `State` entry of the log says instead of all that stood before it.
+//! The state of a partition at its flushed end. A `State` entry of the log holds it and supersedes the partition's earlier entries.
 //!
-//! Integers are little endian, lists are counted by a `u32`:
+//! Integers are little endian, and lists are counted by a `u32`:
 //!
 //! | field | bytes | field | bytes |
 //! |---|---|---|---|
 //! | format version | 4 | leader epochs: epoch, first offset | 4 + 12 each |
 //! | flags: 1 is read-only | 4 | producers: id, epoch, batches | 4 + 14 each and its batches |
 //! | log start | 8 | — a producer's batches: first and last sequence, base and next offset | 24 each |
-//! | settled end | 8 | | |
+//! | flushed end, end | 8 + 8 | | |
 //! | segments: base, end, bytes, created, max timestamp | 4 + 40 each | | |
 //!
-//! Format 2 is that of replicated partitions, and has behind it:
+//! Format 2 is for replicated partitions, and appends:
 //!
 //! | field | bytes | field | bytes |
 //! |---|---|---|---|
 //! | vote: epoch, node or -1 | 4 + 8 | high watermark | 8 |
 //! | epoch of the log start | 4 | voters by epoch: epoch, [voters](Voters) | 4 + 8 each and its voters |
 //!
-//! Format 3 is that of partitions that were compacted. It has the fields of format 1, each segment with its revision in 4
-//! bytes more, then up to where the partition was compacted in 8 bytes, and behind them those of format 2 if the flag 2 is set.
-//! With the flag 4 the last 8 bytes say up to where deletions may be gone from a copy: also from one that was never compacted and
-//! was filled from one that was.
+//! Format 3 is for compacted partitions. It has the fields of format 1, with 4 more bytes per segment for its revision, then 8 bytes for
+//! the offset up to which the partition is compacted, then the fields of format 2 if flag 2 is set. With flag 4, the last 8 bytes are the
+//! offset up to which a replica may lack tombstones. That also applies to a replica that was never compacted but was filled from one that
+//! was.
 //!
-//! Format 4 is that of partitions that have had transactions. Behind its version stand these lists, then a whole state of format 1 to 3:
+//! Format 4 is for partitions that have had transactions. Its version is followed by these lists, then by a whole state of format 1 to 3:
 //!
 //! | list | bytes |
 //! |---|---|
@@ -30,10 +30,10 @@
 //! | last markers: producer, epoch, offset, epoch and offset of the coordinator | 4 + 30 each |
 //! | aborted transactions: producer, first offset, offset of the marker | 4 + 24 each |
 //!
-//! Format 5 is that of partitions with segments that share their files. Behind its version stands a list of these, then a whole state of
-//! format 1 to 4. Each has its place among the segments, the identity of its file and where the table stands there: 4 + 8 + 4 bytes.
+//! Format 5 is for partitions with linked segments. Its version is followed by a list of those, then by a whole state of format 1 to 4.
+//! Each item is the segment's index, the ID of its file and the position of the table in it: 4 + 8 + 4 bytes.
 //!
-//! There is no CRC: the log entry has one.
+//! There is no CRC, because the log entry has one.
 
 mod codec;
 mod replication;
@@ -50,88 +50,88 @@ pub(crate) use codec::entry_kind_of;
 pub use replication::{ReplicaId, ReplicationState, Vote, Voters};
 pub use transactions::{AbortedTransaction, LastMarker, OpenTransaction, TransactionsState};
 
-/// The format of states of partitions that are on one node only.
+/// The state format of unreplicated partitions.
 pub const FORMAT_VERSION: u32 = 1;
-/// The format of states of replicated partitions.
+/// The state format of replicated partitions.
 pub const FORMAT_VERSION_REPLICATED: u32 = 2;
-/// The format of states of partitions that were compacted.
+/// The state format of compacted partitions.
 pub const FORMAT_VERSION_COMPACTED: u32 = 3;
-/// The format of states of partitions that have had transactions.
+/// The state format of partitions that have had transactions.
 pub const FORMAT_VERSION_TRANSACTIONAL: u32 = 4;
-/// The format of states of partitions with segments that share their files, the newest that this version reads.
+/// The state format of partitions with linked segments, and the newest that this version reads.
 pub const FORMAT_VERSION_SHARED: u32 = 5;
 
-/// Batches remembered a producer: as many as a producer may have in flight (KIP-98).
+/// Batches remembered per producer: as many as a producer may have in flight (KIP-98).
 pub const REMEMBERED_BATCHES_MAX: usize = 5;
 
-/// All that a start must know of a partition besides the entries behind its settled end. View: core.
+/// Everything that recovery needs to know of a partition, apart from the entries after its flushed end. View: core.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionState {
-    /// Its first offset. Above the settled end where records were deleted before they were settled.
+    /// The log start offset. It is above the flushed end if records were deleted before they were flushed.
     pub log_start: Offset,
-    /// Everything from the log start to this offset lies in the segments, synced.
+    /// The flushed end: everything from the log start to this offset is synced in the segments.
     pub settled_end: Offset,
-    /// Where it ended when this was logged: the batches from the settled end to here stand elsewhere in the log.
+    /// The partition's end when this state was logged. The batches from the flushed end to here are elsewhere in the log.
     pub end: Offset,
-    /// Its segment files, in order and apart from each other, none above the settled end.
+    /// The segments, ordered and non-overlapping, none above the flushed end.
     pub segments: Vec<SegmentExtent>,
-    /// Where each leader epoch begins: epochs rise, offsets do not fall and are at most the settled end, or the end of a
+    /// The start offset of each leader epoch. Epochs increase, and offsets never decrease and are at most the flushed end, or the end for a
     /// replicated partition.
     pub epochs: Vec<(LeaderEpoch, Offset)>,
-    /// What is remembered of idempotent producers, ordered by id.
+    /// The state of idempotent producers, ordered by ID.
     pub producers: Vec<ProducerSnapshot>,
-    /// Damage was found past which the partition cannot be proven continuous: it opens read-only.
+    /// The partition opens read-only, because damage was found past which it cannot be proven continuous.
     pub is_read_only: bool,
-    /// Below this offset its segments hold nothing that a later record below it replaces; 0 if it was never compacted.
+    /// Below this offset, the segments hold no record superseded by a later one that is also below it. 0 if never compacted.
     pub compacted_upto: Offset,
-    /// What only a replicated partition has.
+    /// The replication state, if the partition is replicated.
     pub replication: Option<ReplicationState>,
-    /// What only one has that has had transactions.
+    /// The transaction state, if the partition has had transactions.
     pub transactions: Option<TransactionsState>,
 }
 
-/// A segment file as far as it is settled.
+/// The flushed part of a segment file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentExtent {
     /// Offset of its first record.
     pub base: Offset,
     /// Offset after its last record.
     pub end: Offset,
-    /// Its bytes; what the file holds behind them is void.
+    /// The segment's size. Anything after this in the file is void.
     pub bytes: u64,
     /// When it was created.
     pub created: TimestampMs,
     /// The largest timestamp of its batches.
     pub max_timestamp: TimestampMs,
-    /// How often it was written anew by a compaction: part of its [name](Self::name).
+    /// How often compaction has rewritten the segment. Part of its [name](Self::name).
     pub revision: u32,
-    /// The former log file that it [shares](crate::segment::shared) with other partitions; none if it has a file of its own.
+    /// The linked log file that the segment [shares](crate::segment::shared) with other partitions, or `None` if it has its own file.
     pub shared: Option<SharedFile>,
 }
 
-/// A log file that stays, as segments.
+/// A log file that is kept as linked segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SharedFile {
-    /// The same for all segments in it. Only tells how much of it is still needed.
+    /// Identifies the file across all its segments. Used only to determine how much of it is still needed.
     pub id: u64,
-    /// Its bytes as a log file: the table stands behind them.
+    /// The file's size as a log file. The table starts at this position.
     pub bytes: u32,
 }
 
 impl SegmentExtent {
-    /// What its files are called.
+    /// Returns the name that identifies the segment's files.
     #[must_use]
     pub const fn name(&self) -> SegmentName {
         SegmentName { base: self.base, revision: self.revision, is_shared: self.shared.is_some() }
     }
 }
 
-/// What is remembered of one idempotent producer.
+/// The state of one idempotent producer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducerSnapshot {
     /// The producer.
     pub producer: ProducerId,
-    /// Its newest incarnation.
+    /// The producer's latest epoch.
     pub epoch: ProducerEpoch,
     /// Its last batches, oldest first, from 1 to [`REMEMBERED_BATCHES_MAX`].
     pub batches: Vec<RememberedBatch>,
@@ -144,47 +144,47 @@ pub struct RememberedBatch {
     pub first: ProducerSequence,
     /// Sequence of its last record.
     pub last: ProducerSequence,
-    /// Where its first record landed.
+    /// The offset of its first record.
     pub base_offset: Offset,
-    /// The offset behind its last record.
+    /// The offset after its last record.
     pub next_offset: Offset,
 }
 
 impl PartitionState {
-    /// The bytes of a `State` entry.
+    /// Encodes the payload of a `State` entry.
     ///
     /// # Panics
-    /// When the lists are not in order, or contradict each other or the settled end.
+    /// Panics if the lists are out of order, or contradict each other or the flushed end.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         assert!(self.is_in_order(), "a partition's state contradicts itself: {self:?}");
         codec::encode(self)
     }
 
-    /// The state that a `State` entry with these bytes says.
+    /// Decodes the payload of a `State` entry.
     ///
     /// # Errors
-    /// When another version wrote it, or it contradicts itself. The entry's CRC has been checked, so that is a bug of
-    /// the writer.
+    /// Returns an error if the format is unknown or the state is inconsistent. The entry's CRC has been checked, so an inconsistency is a
+    /// bug in the writer.
     pub fn decode(bytes: &[u8]) -> Result<Self, StateDamage> {
         let state = codec::decode(bytes)?;
         if state.is_in_order() { Ok(state) } else { Err(StateDamage::Order) }
     }
 
-    /// Whether it takes the format that only versions with compaction read.
+    /// Returns whether the state needs the format that only versions with compaction can read.
     #[must_use]
     pub fn is_compacted(&self) -> bool {
         let has_compacted = self.segments.iter().any(|segment| segment.revision > 0);
         self.compacted_upto > Offset::ZERO || has_compacted || self.has_forgotten()
     }
 
-    /// Whether deletions may be gone from it.
+    /// Returns whether the partition may lack tombstones.
     fn has_forgotten(&self) -> bool {
         let replication = self.replication.as_ref();
         replication.is_some_and(|replication| replication.forgotten_upto > Offset::ZERO)
     }
 
-    /// Whether every list is in its order and every offset where it can be.
+    /// Returns whether all lists are ordered and all offsets are within their bounds.
     fn is_in_order(&self) -> bool {
         let Self {
             log_start,
@@ -227,7 +227,7 @@ impl ProducerSnapshot {
     }
 }
 
-/// Why bytes are no state of a partition.
+/// The reason why bytes are not a valid partition state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StateDamage {
     /// A format that this version does not know.
@@ -237,7 +237,7 @@ pub enum StateDamage {
     },
     /// The bytes end too early or too late, a count is more than they hold, or a flag is unknown.
     Bounds,
-    /// The lists are not in order, or contradict each other or the settled end.
+    /// The lists are out of order, or contradict each other or the flushed end.
     Order,
 }
 

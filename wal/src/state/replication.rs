@@ -1,4 +1,4 @@
-//! What a replica must not forget: whom it voted for, who may vote, and what is committed.
+//! The durable state of a replica: its vote, the voters, and what is committed.
 
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset};
 
@@ -7,16 +7,16 @@ use crate::layout::{Reader, put_count};
 const VOTER_BYTES: usize = 12;
 const EPOCH_VOTERS_BYTES: usize = 8;
 
-/// One copy of a partition. A copy that begins empty again, after the loss of a disk, is another one. View: cluster.
+/// Identifies one replica of a partition. A replica that restarts empty after the loss of a disk gets a new ID. View: cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReplicaId {
-    /// The node that has it.
+    /// The node that hosts the replica.
     pub node: NodeId,
-    /// Drawn anew whenever a node begins a copy that had records elsewhere.
+    /// Generated afresh whenever a node creates a replica of a partition that had records elsewhere.
     pub copy: u64,
 }
 
-/// The copies whose majority elects leaders and commits records; none where an epoch keeps those before it.
+/// The replicas whose majority elects leaders and commits records. Empty if an epoch keeps the previous voters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Voters(pub Vec<ReplicaId>);
 
@@ -25,27 +25,27 @@ pub struct Voters(pub Vec<ReplicaId>);
 pub struct Vote {
     /// The epoch.
     pub epoch: LeaderEpoch,
-    /// For whom; for nobody where the epoch is only not to be gone behind.
+    /// The node voted for, or `None` if the vote only rules out going back to earlier epochs.
     pub candidate: Option<NodeId>,
 }
 
-/// What the [state](super::PartitionState) of a replicated partition says besides.
+/// The additional [state](super::PartitionState) of a replicated partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReplicationState {
     /// Its newest vote.
     pub vote: Vote,
     /// The leader epoch of the record before the log start.
     pub log_start_epoch: LeaderEpoch,
-    /// Records below were committed when this was logged; more may have been.
+    /// Records below this offset were committed when the state was logged. More may have been.
     pub high_watermark: Offset,
-    /// Voters as epoch starts name them; epochs rise.
+    /// The voters named by epoch starts, in ascending epoch order.
     pub voters: Vec<(LeaderEpoch, Voters)>,
-    /// Deletions below may be gone from its log, with what they deleted there; 0 if none is.
+    /// Below this offset the log may lack tombstones and the records they deleted. 0 if it lacks none.
     pub forgotten_upto: Offset,
 }
 
 impl Voters {
-    /// The bytes of an epoch start.
+    /// Encodes the payload of an epoch start entry.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(4 + self.0.len() * VOTER_BYTES);
@@ -53,7 +53,7 @@ impl Voters {
         out
     }
 
-    /// The inverse of [`encode`](Self::encode); none when the bytes are something else.
+    /// The inverse of [`encode`](Self::encode). Returns `None` if the bytes are malformed.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let mut reader = Reader::new(bytes);

@@ -1,58 +1,58 @@
-//! What the state of a partition says of transactions.
+//! The transaction part of a partition's state.
 
 use ringmain_wire::batch::CoordinatorPosition;
 use ringmain_wire::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
 use crate::layout::{Reader, put_count};
 
-/// The transactions of a partition as of its settled end.
+/// The transactions of a partition as of its flushed end.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TransactionsState {
-    /// By producer.
+    /// The open transactions, ordered by producer.
     pub open: Vec<OpenTransaction>,
-    /// By producer.
+    /// Each producer's last marker, ordered by producer.
     pub markers: Vec<LastMarker>,
-    /// Those of which records may be left, by the offsets of their markers.
+    /// The aborted transactions that may still have records, ordered by marker offset.
     pub aborted: Vec<AbortedTransaction>,
 }
 
 /// A transaction that has records in a partition, and no marker yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OpenTransaction {
-    /// Whose.
+    /// The transaction's producer.
     pub producer: ProducerId,
-    /// That of its batches.
+    /// The producer epoch of its batches.
     pub epoch: ProducerEpoch,
-    /// Of its first record.
+    /// The offset of its first record.
     pub first: Offset,
 }
 
 /// The newest marker of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LastMarker {
-    /// Whose.
+    /// The producer.
     pub producer: ProducerId,
     /// Batches of lower epochs are refused.
     pub epoch: ProducerEpoch,
-    /// Where it stands.
+    /// The marker's offset.
     pub offset: Offset,
-    /// The last word of a coordinator: what was said before it comes too late.
+    /// The coordinator's latest decision. Anything from an earlier position is stale.
     pub decided: CoordinatorPosition,
 }
 
-/// A transaction whose records do not count.
+/// An aborted transaction, whose records are void.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedTransaction {
-    /// Whose.
+    /// The transaction's producer.
     pub producer: ProducerId,
-    /// Of its first record.
+    /// The offset of its first record.
     pub first: Offset,
-    /// Of its marker.
+    /// The offset of its marker.
     pub marker: Offset,
 }
 
 impl TransactionsState {
-    /// What an open transaction takes in the log, in bytes; a marker; an aborted transaction.
+    /// The encoded sizes of an open transaction, a marker and an aborted transaction, in bytes.
     pub const BYTES_EACH: [usize; 3] = [18, 30, 24];
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
@@ -97,7 +97,7 @@ impl TransactionsState {
         Some(Self { open, markers, aborted })
     }
 
-    /// Whether every list is in its order, and all of it below `end`.
+    /// Returns whether all lists are ordered and all offsets are below `end`.
     pub(super) fn is_in_order(&self, end: Offset) -> bool {
         let is_there = |offset: Offset| (Offset::ZERO..end).contains(&offset);
         self.open.is_sorted_by(|a, b| a.producer < b.producer)

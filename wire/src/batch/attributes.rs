@@ -22,9 +22,9 @@ const CONTROL: u16 = 1 << 5;
 const DELETE_HORIZON: u16 = 1 << 6;
 
 impl Attributes {
-    /// Those of a batch that belongs to a transaction,
+    /// The attributes of a transactional batch.
     pub(super) const OF_TRANSACTION: Self = Self(TRANSACTIONAL);
-    /// and of one that ends it.
+    /// The attributes of a transaction marker.
     pub(super) const OF_MARKER: Self = Self(TRANSACTIONAL | CONTROL);
 
     /// A plain batch of `codec` with timestamps from its producer.
@@ -32,17 +32,17 @@ impl Attributes {
         Self(codec.bits() as u16)
     }
 
-    /// The same, with the time of the append for every record.
+    /// Returns these attributes with the timestamp type `LogAppendTime`.
     pub(super) const fn with_append_time(self) -> Self {
         Self(self.0 | LOG_APPEND_TIME)
     }
 
-    /// The same, with a base timestamp that says when deletions may go.
+    /// Returns these attributes with the delete horizon flag, which makes the base timestamp the time at which tombstones may be removed.
     pub(super) const fn with_delete_horizon(self) -> Self {
         Self(self.0 | DELETE_HORIZON)
     }
 
-    /// How the records are compressed.
+    /// Returns the records' compression codec.
     ///
     /// # Errors
     /// [`BatchError::CodecBits`] for the three values that name no codec.
@@ -66,7 +66,7 @@ impl Attributes {
         self.0 & CONTROL != 0
     }
 
-    /// Whether the base timestamp says when records without a value may go (KIP-534).
+    /// Whether the base timestamp is the time at which tombstones may be removed (KIP-534).
     pub const fn has_delete_horizon(self) -> bool {
         self.0 & DELETE_HORIZON != 0
     }

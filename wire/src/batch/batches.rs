@@ -1,13 +1,12 @@
-//! The batches that lie one after another in a log, a segment or an answer.
+//! Iterates over consecutive batches in a log, a segment or a response.
 
 use core::iter::FusedIterator;
 
 use super::{BatchError, BatchHeader};
 
-/// Walks concatenated batches by their headers; neither checksums nor records are looked at.
+/// An iterator over concatenated batches that parses only their headers and checks neither checksums nor records.
 ///
-/// The first error is the last item: behind it no batch boundary is known. A batch that is cut short is
-/// [`BatchError::Truncated`].
+/// The first error is the last item, because no batch boundary is known after it. An incomplete batch yields [`BatchError::Truncated`].
 #[derive(Clone, Debug)]
 pub struct Batches<'a> {
     rest: &'a [u8],

@@ -1,4 +1,4 @@
-//! Batches written record by record.
+//! Builds batches record by record.
 
 use bytes::Bytes;
 
@@ -12,13 +12,13 @@ use super::{
 };
 use crate::ids::{Offset, ProducerEpoch, ProducerId, ProducerSequence, TimestampMs};
 
-/// A batch under construction. Records are encoded once, behind space for the header, so that a batch that is not
-/// compressed is finished where it lies.
+/// A batch under construction. Records are encoded once, after space reserved for the header, so an uncompressed batch is finished in
+/// place.
 #[derive(Clone, Debug)]
 pub struct BatchBuilder {
     codec: Codec,
     batch: Vec<u8>,
-    /// Up to where the checksum of the records is known, and that. Only of batches that are not compressed.
+    /// The position up to which `records_crc` covers the records. Used only for uncompressed batches.
     checked_upto: usize,
     records_crc: u32,
     records: u32,
@@ -27,7 +27,7 @@ pub struct BatchBuilder {
     producer: ProducerId,
     producer_epoch: ProducerEpoch,
     base_sequence: ProducerSequence,
-    /// Its attributes, but for the codec.
+    /// The batch's attributes, except for the codec.
     flags: Attributes,
 }
 
@@ -42,7 +42,7 @@ impl BatchBuilder {
         Self::in_buffer(codec, Vec::with_capacity(HEADER_BYTES + records_bytes))
     }
 
-    /// An empty batch in memory that was used before; what lies in it is void.
+    /// Creates an empty batch that reuses `buffer`, discarding its contents.
     pub fn in_buffer(codec: Codec, buffer: Vec<u8>) -> Self {
         let mut batch = buffer;
         batch.clear();
@@ -72,12 +72,13 @@ impl BatchBuilder {
         self.records == 0
     }
 
-    /// Bytes so far, header included, before compression: what [`finish`](Self::finish) gives with [`Codec::None`].
+    /// Returns the size so far, including the header and before compression. This is what [`finish`](Self::finish) produces with
+    /// [`Codec::None`].
     pub const fn size_estimate_bytes(&self) -> usize {
         self.batch.len()
     }
 
-    /// Names the idempotent producer, and the sequence of the batch's first record (KIP-98).
+    /// Sets the idempotent producer and the sequence of the batch's first record (KIP-98).
     pub const fn set_producer(
         &mut self,
         producer: ProducerId,
@@ -89,7 +90,7 @@ impl BatchBuilder {
         self.base_sequence = base_sequence;
     }
 
-    /// The batch belongs to the open transaction of its [producer](Self::set_producer).
+    /// Marks the batch as part of the open transaction of its [producer](Self::set_producer).
     pub const fn set_transactional(&mut self) {
         self.flags = Attributes::OF_TRANSACTION;
     }
@@ -110,7 +111,7 @@ impl BatchBuilder {
             self.base_timestamp = timestamp;
         }
         self.max_timestamp = self.max_timestamp.max(timestamp);
-        // Wrapping, as the reader adds: any two timestamps give a delta that leads from one to the other.
+        // Wrapping subtraction matches the reader's wrapping addition, so any two timestamps have a valid delta.
         let timestamp_delta = timestamp.get().wrapping_sub(self.base_timestamp.get());
         let offset_delta = i64::from(self.records);
 
@@ -145,7 +146,7 @@ impl BatchBuilder {
         }
     }
 
-    /// Takes what was appended since the last call into the records' checksum.
+    /// Adds the bytes appended since the last call to the records' checksum.
     fn check_records(&mut self) {
         self.records_crc = crc32c::crc32c_append(self.records_crc, &self.batch[self.checked_upto..]);
         self.checked_upto = self.batch.len();
@@ -160,16 +161,16 @@ impl BatchBuilder {
         self.seal(compressed)
     }
 
-    /// The same, but not compressed where that would save nothing: a batch that is within a limit never leaves it.
+    /// Like `finish`, but skips compression if it saves nothing. A batch within a size limit therefore stays within it.
     ///
     /// # Errors
-    /// Those of [`finish`](Self::finish).
+    /// Returns the errors of [`finish`](Self::finish).
     pub fn finish_smallest(self) -> Result<Bytes, BatchError> {
         let compressed = self.compressed().filter(|compressed| compressed.len() < self.batch.len());
         self.seal(compressed)
     }
 
-    /// Its records compressed, behind space for the header; none without a codec.
+    /// Returns the compressed records, after space for the header, or `None` without a codec.
     fn compressed(&self) -> Option<Vec<u8>> {
         if self.codec == Codec::None {
             return None;
@@ -184,7 +185,7 @@ impl BatchBuilder {
         if self.is_empty() {
             return Err(BatchError::NoRecords);
         }
-        // Also before compression: no length field within has then left its range.
+        // Check the uncompressed size too, which ensures that no inner length field has overflowed.
         encodable(self.batch.len())?;
         let codec = if compressed.is_some() { self.codec } else { Codec::None };
         let mut header = BatchHeader {
@@ -218,15 +219,15 @@ impl BatchBuilder {
     }
 }
 
-/// Records are checked in pieces that the processor's nearest cache still holds: a whole batch has left it by the time at
-/// which its header is known.
+/// Records are checksummed in chunks of this size while they are still in the L1 cache. A whole batch would have left it by the time its
+/// header is known.
 const CHECKED_AT_ONCE_BYTES: usize = 16 * 1024;
 
 const RECORD_ATTRIBUTES: u8 = 0;
 const NULL_LENGTH: i64 = -1;
 
 fn encodable(batch_bytes: usize) -> Result<u32, BatchError> {
-    // The length field, an i32, does not count 12 bytes; that much less room is not worth a second constant.
+    // The i32 length field excludes 12 bytes. That slightly higher limit is not worth a second constant.
     match i32::try_from(batch_bytes) {
         Ok(bytes) => Ok(bytes as u32),
         Err(_) => Err(BatchError::Unencodable { batch_bytes }),

@@ -1,7 +1,7 @@
-//! CRC-32C of bytes that were checked in two parts, of which the first came last.
+//! Combines the CRC-32C of two parts, for when the first part is known only after the second.
 
-/// The checksum of two parts, one behind the other, from the checksum of each and the length of the second (the method of
-/// zlib's `crc32_combine`).
+/// Returns the checksum of two concatenated parts, from the checksum of each and the length of the second (the method of zlib's
+/// `crc32_combine`).
 pub(super) fn join(first: u32, second: u32, second_bytes: usize) -> u32 {
     let mut shifted = first;
     for (place, power) in POWERS.iter().enumerate() {
@@ -12,7 +12,7 @@ pub(super) fn join(first: u32, second: u32, second_bytes: usize) -> u32 {
     shifted ^ second
 }
 
-/// What a checksum is multiplied by for 1, 2, 4, … zero bytes behind it, up to more than a batch can have.
+/// The factors that extend a checksum by 1, 2, 4, … zero bytes, up to more than a batch can have.
 const POWERS: [u32; 32] = {
     // x^8: a polynomial's highest bit is its lowest power.
     let mut powers = [1 << 23; 32];
@@ -27,7 +27,7 @@ const POWERS: [u32; 32] = {
 /// CRC-32C's polynomial, bits reversed.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
 
-/// The product of two polynomials, modulo that of the checksum.
+/// Returns the product of two polynomials, modulo the CRC polynomial.
 const fn multiply(one: u32, other: u32) -> u32 {
     let (mut rest, mut shifted, mut product) = (one, other, 0);
     while rest != 0 {

@@ -1,4 +1,4 @@
-//! How the records of a batch are compressed, and decompressed within a bound.
+//! Compresses the records of a batch, and decompresses them within a size limit.
 
 use core::error::Error;
 use core::fmt;
@@ -11,16 +11,16 @@ mod lz4_frame;
 mod snappy_xerial;
 mod zstd_frame;
 
-/// A compression of records; the number is the wire's.
+/// A compression codec. The discriminant is its number on the wire.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Codec {
-    /// Records as they are.
+    /// No compression.
     #[default]
     None = 0,
     /// RFC 1952, level 6.
     Gzip = 1,
-    /// Snappy in the framing of snappy-java, which is what Kafka means by it; raw Snappy is read too.
+    /// Snappy in the framing of snappy-java, as Kafka uses it. Raw Snappy is read too.
     Snappy = 2,
     /// LZ4 frames of independent 64 KiB blocks; linked blocks are read too.
     Lz4 = 3,
@@ -28,18 +28,18 @@ pub enum Codec {
     Zstd = 4,
 }
 
-/// A name that no codec has.
+/// The error for an unknown codec name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnknownCodec;
 
-/// What a decoder found; which codec and bound it was is known to the caller.
+/// A decoder's error. The caller knows the codec and the limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
     Malformed,
     TooLarge,
 }
 
-/// Decompressed bytes, appended to a buffer as far as a bound allows.
+/// An output buffer for decompressed bytes, with a size limit.
 struct BoundedOutput<'a> {
     bytes: &'a mut Vec<u8>,
     end_max: usize,
@@ -49,7 +49,7 @@ impl Codec {
     /// Every codec, for tables and tests.
     pub const ALL: [Self; 5] = [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd];
 
-    /// The codec behind the three codec bits of the attributes.
+    /// Returns the codec for the three codec bits of the attributes.
     pub const fn from_bits(bits: u8) -> Option<Self> {
         match bits {
             0 => Some(Self::None),
@@ -88,12 +88,12 @@ impl Codec {
         }
     }
 
-    /// Appends `input`, decompressed, to `out`; at most `limit` bytes. The bound holds while decompressing: memory is
-    /// taken in proportion to `limit` at most, whatever a small input claims or expands to.
+    /// Decompresses `input` and appends at most `limit` bytes to `out`. The limit is enforced during decompression, so memory use is at
+    /// most proportional to `limit`, whatever a small input claims or expands to.
     ///
     /// # Errors
-    /// [`BatchError::Compressed`] when `input` is not a stream of this codec, [`BatchError::Decompressed`] when it
-    /// is longer than `limit`. `out` is then as it was.
+    /// [`BatchError::Compressed`] if `input` is not a stream of this codec, [`BatchError::Decompressed`] if the output exceeds `limit`.
+    /// `out` is then unchanged.
     pub fn decompress(self, input: &[u8], limit: usize, out: &mut Vec<u8>) -> Result<(), BatchError> {
         let start = out.len();
         let mut output = BoundedOutput { end_max: start.saturating_add(limit), bytes: out };
@@ -128,8 +128,7 @@ impl BoundedOutput<'_> {
         Ok(())
     }
 
-    /// Appends what `fill` writes into the first bytes of `space_bytes` zeroed ones; it is given what was there
-    /// before, and the space.
+    /// Appends the bytes that `fill` writes to the start of `space_bytes` zeroed bytes. `fill` receives the existing output and that space.
     fn append_with<E>(
         &mut self,
         space_bytes: usize,

@@ -1,19 +1,19 @@
-//! What can be wrong with a batch.
+//! The errors of parsing, validating and building batches.
 
 use core::error::Error;
 use core::fmt;
 
 use super::Codec;
 
-/// Why bytes are not a batch, or not one that is accepted. Every variant carries the numbers that decided.
+/// The reason why bytes are not a batch, or not an acceptable one. Every variant carries the offending values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BatchError {
-    // The bytes: cut, mixed up, rotten or of another format.
+    // The bytes: truncated, mixed up, corrupt or in another format.
     /// The bytes end before the header or the batch does.
     Truncated {
-        /// Bytes that the header or the batch takes.
+        /// The size of the header or the batch.
         needed_bytes: usize,
-        /// Bytes that there are.
+        /// The bytes available.
         given_bytes: usize,
     },
     /// A format that is not magic 2; Kafka dropped the older ones in 4.0 (KIP-724).
@@ -23,26 +23,26 @@ pub enum BatchError {
     },
     /// The length field is negative or too small for a header.
     Length {
-        /// The field as it stands.
+        /// The field's value.
         batch_length: i32,
     },
-    /// Offsets that are negative or leave the range of offsets.
+    /// Offsets that are negative or out of range.
     OffsetRange {
-        /// The field as it stands.
+        /// The field's value.
         base_offset: i64,
-        /// The field as it stands.
+        /// The field's value.
         last_offset_delta: i32,
     },
     /// The number of records is negative.
     RecordsNegative {
-        /// The field as it stands.
+        /// The field's value.
         records: i32,
     },
     /// More bytes than the one batch that is allowed here.
     TrailingBytes {
         /// Bytes of the batch.
         batch_bytes: usize,
-        /// Bytes that there are.
+        /// The bytes available.
         given_bytes: usize,
     },
     /// The checksum does not match the bytes.
@@ -58,7 +58,7 @@ pub enum BatchError {
         bits: u8,
     },
 
-    // Rules for producers: sound batches that a broker does not take.
+    // Rules for producers: well-formed batches that a broker rejects.
     /// Larger than the broker or topic allows.
     TooLarge {
         /// Bytes of the batch.
@@ -66,14 +66,14 @@ pub enum BatchError {
         /// Bytes allowed.
         batch_bytes_max: u32,
     },
-    /// A produced batch begins at 0; the leader gives it its offset.
+    /// A produced batch must have base offset 0. The leader assigns the real one.
     BaseOffset {
-        /// The field as it stands.
+        /// The field's value.
         base_offset: i64,
     },
     /// A batch without records.
     NoRecords,
-    /// The offsets of a produced batch have no gaps.
+    /// The offsets of a produced batch must have no gaps.
     OffsetCount {
         /// The last offset minus the first.
         last_offset_delta: i32,
@@ -82,22 +82,22 @@ pub enum BatchError {
     },
     /// Only brokers write control batches.
     Control,
-    /// Transactions are not in this version.
+    /// A transactional batch must have a producer ID.
     Transactional,
-    /// Where the last record of each key is kept, each record needs one.
+    /// Every record of a compacted topic must have a key.
     KeyMissing {
-        /// The record's place in its batch.
+        /// The record's index in its batch.
         record: u32,
     },
     /// Only brokers write append times.
     LogAppendTime,
-    /// An idempotent producer must say its epoch and sequence.
+    /// An idempotent producer must set its epoch and sequence.
     ProducerState {
         /// The producer id.
         producer: i64,
-        /// The field as it stands.
+        /// The field's value.
         producer_epoch: i16,
-        /// The field as it stands.
+        /// The field's value.
         base_sequence: i32,
     },
 
@@ -118,21 +118,21 @@ pub enum BatchError {
     // The records.
     /// A record ends within one of its fields.
     RecordTruncated,
-    /// A variable-length number that leaves its type.
+    /// A variable-length number that overflows its type.
     Varint {
-        /// Most bytes that a number of its type takes.
+        /// The maximum encoded size of that type.
         bytes_max: usize,
     },
     /// A length that is negative, or more than the bytes that remain.
     FieldLength {
-        /// The length as it stands.
+        /// The declared length.
         length: i32,
         /// Bytes that remain for it.
         remaining_bytes: usize,
     },
     /// A negative number of record headers.
     HeaderCount {
-        /// The number as it stands.
+        /// The declared number.
         headers: i32,
     },
     /// A record lies outside the offsets of its batch.
@@ -142,27 +142,27 @@ pub enum BatchError {
         /// The batch's last offset minus the base offset.
         last_offset_delta: i32,
     },
-    /// Bytes within a record, behind its last header.
+    /// A record has bytes after its last header.
     RecordTrailing {
-        /// How many.
+        /// The number of extra bytes.
         bytes: usize,
     },
-    /// The batch ends before it has given as many records as its header says.
+    /// The batch has fewer records than its header declares.
     RecordsMissing {
-        /// Records that the header says.
+        /// The number of records that the header declares.
         records: u32,
-        /// Records that there were.
+        /// The number of records found.
         found: u32,
     },
-    /// Bytes behind the last record that the header says.
+    /// The batch has bytes after the last record that its header declares.
     RecordsTrailing {
-        /// Records that the header says.
+        /// The number of records that the header declares.
         records: u32,
-        /// Bytes behind them.
+        /// The number of extra bytes.
         bytes: usize,
     },
 
-    // Our own caller.
+    // Errors of our own caller.
     /// A batch under construction outgrew the format's length field.
     Unencodable {
         /// Bytes of the batch.

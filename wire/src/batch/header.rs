@@ -1,4 +1,4 @@
-//! The 61 bytes before the records, as a view of fixed fields.
+//! Parses and writes the fixed 61-byte header of a batch.
 
 use core::ops::Range;
 
@@ -31,7 +31,7 @@ pub(super) const PRODUCER_EPOCH: Range<usize> = 51..53;
 pub(super) const BASE_SEQUENCE: Range<usize> = 53..57;
 const RECORDS: Range<usize> = 57..61;
 
-/// The length field counts what follows it.
+/// The bytes that the length field excludes, since it counts only what follows it.
 const UNCOUNTED_BYTES: u32 = BATCH_LENGTH.end as u32;
 /// First byte that the checksum covers.
 pub(super) const CHECKED_FROM: usize = CRC.end;
@@ -40,7 +40,7 @@ const MAGIC_SUPPORTED: i8 = 2;
 
 const _: () = assert!(RECORDS.end == HEADER_BYTES);
 
-/// What the first 61 bytes of a batch say; a view that costs a few loads.
+/// The fields of a batch's 61-byte header. Parsing it costs only a few loads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchHeader {
     /// Offset of the first record; 0 from a producer, until the leader stamps it. Not negative.
@@ -57,11 +57,11 @@ pub struct BatchHeader {
     pub last_offset_delta: i32,
     /// What the records' timestamps are relative to.
     pub base_timestamp: TimestampMs,
-    /// The largest timestamp, or the time of the append; −1 from producers that leave it open.
+    /// The largest timestamp, or the append time; −1 from producers that leave it unset.
     pub max_timestamp: TimestampMs,
     /// The idempotent producer; −1 for none.
     pub producer: ProducerId,
-    /// Its incarnation; −1 for none.
+    /// The producer's epoch; −1 for none.
     pub producer_epoch: ProducerEpoch,
     /// The sequence of the first record; −1 for none.
     pub base_sequence: ProducerSequence,
@@ -70,11 +70,11 @@ pub struct BatchHeader {
 }
 
 impl BatchHeader {
-    /// Reads the header at the start of `bytes`; the records behind it need not be there and are not looked at.
+    /// Parses the header at the start of `bytes`. The records need not be present and are not examined.
     ///
     /// # Errors
-    /// [`BatchError::Truncated`] below 61 bytes; [`BatchError::Magic`], [`BatchError::Length`],
-    /// [`BatchError::OffsetRange`] and [`BatchError::RecordsNegative`] for values that no batch of this format has.
+    /// [`BatchError::Truncated`] below 61 bytes; [`BatchError::Magic`], [`BatchError::Length`], [`BatchError::OffsetRange`] and
+    /// [`BatchError::RecordsNegative`] for values that are invalid in this format.
     #[inline]
     pub fn parse(bytes: &[u8]) -> Result<Self, BatchError> {
         let Some(fixed) = bytes.first_chunk::<HEADER_BYTES>() else {
@@ -90,7 +90,7 @@ impl BatchHeader {
         }
         let base_offset = i64::from_be_bytes(field(fixed, BASE_OFFSET));
         let last_offset_delta = i32::from_be_bytes(field(fixed, LAST_OFFSET_DELTA));
-        // So that no arithmetic on the offsets of a batch that was parsed can leave their range.
+        // This bound ensures that no arithmetic on a parsed batch's offsets can overflow.
         let base_offset_max = i64::MAX - i32::MAX as i64 - 1;
         if !(0..=base_offset_max).contains(&base_offset) || last_offset_delta < 0 {
             return Err(BatchError::OffsetRange { base_offset, last_offset_delta });
@@ -115,7 +115,7 @@ impl BatchHeader {
         })
     }
 
-    /// Reads the header of the one batch that `bytes` must be, from first to last byte.
+    /// Parses the header of `bytes`, which must be exactly one batch.
     pub(super) fn parse_whole(bytes: &[u8]) -> Result<Self, BatchError> {
         let header = Self::parse(bytes)?;
         let batch_bytes = header.length as usize;
@@ -128,7 +128,7 @@ impl BatchHeader {
         Ok(header)
     }
 
-    /// Writes the header over the first bytes of `batch`, checksum field included, as the fields say.
+    /// Writes all header fields, including the checksum field, to the start of `batch`.
     pub(super) fn write(&self, batch: &mut [u8]) {
         let fixed = &mut batch[..HEADER_BYTES];
         fixed[BASE_OFFSET].copy_from_slice(&self.base_offset.get().to_be_bytes());
@@ -146,7 +146,7 @@ impl BatchHeader {
         fixed[RECORDS].copy_from_slice(&self.records.to_be_bytes());
     }
 
-    /// What it says, but for the checksum, once [`stamp_append_time`](super::stamp_append_time) has been over its batch.
+    /// Returns the header as it is after [`stamp_append_time`](super::stamp_append_time), except for the checksum.
     #[must_use]
     pub const fn with_append_time(self, append_time: TimestampMs) -> Self {
         Self { attributes: self.attributes.with_append_time(), max_timestamp: append_time, ..self }
@@ -173,13 +173,13 @@ impl BatchHeader {
         Offset(self.last_offset().get() + 1)
     }
 
-    /// Offsets that it takes, from 1: as many as it had records before compaction removed some.
+    /// Returns the number of offsets that the batch spans, at least 1. This is its record count before compaction.
     #[inline]
     pub const fn offsets(&self) -> u32 {
         self.last_offset_delta as u32 + 1
     }
 
-    /// When its records without a value may go; `None` until a compaction has said so (KIP-534).
+    /// Returns when the batch's tombstones may be removed, or `None` until a compaction has set that (KIP-534).
     pub const fn delete_horizon(&self) -> Option<TimestampMs> {
         if self.attributes.has_delete_horizon() { Some(self.base_timestamp) } else { None }
     }
@@ -209,7 +209,8 @@ impl BatchHeader {
     }
 }
 
-/// Older formats have shorter headers: their magic, at the same place, is the more useful answer.
+/// Returns the error for too few bytes. Older formats have shorter headers with the magic at the same position, and reporting that is more
+/// useful.
 #[cold]
 fn too_short(bytes: &[u8]) -> BatchError {
     match bytes.get(MAGIC) {

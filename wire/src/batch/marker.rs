@@ -1,7 +1,7 @@
-//! Markers: the batches with which a broker ends a transaction in a partition (KIP-98).
+//! Transaction markers: the batches with which a broker ends a transaction in a partition (KIP-98).
 //!
-//! One record: its key is a version and 0 for abort or 1 for commit, its value a version and the coordinator's epoch. What Kafka's markers
-//! do not say stands in headers of that record, which clients pass over.
+//! A marker has one record. Its key is a version and 0 for abort or 1 for commit, and its value is a version and the coordinator's epoch.
+//! Fields that Kafka's markers lack are in that record's headers, which clients ignore.
 
 use bytes::Bytes;
 use rkyv::{Archive, Deserialize, Serialize};
@@ -12,48 +12,48 @@ use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TimestampMs};
 const DECIDED_HEADER: &[u8] = b"decided";
 const FIRST_HEADER: &[u8] = b"first";
 
-/// A record in the log of a transaction's coordinator, and the epoch of the coordinator that speaks of it. Of two about one producer, the
-/// greater one is the later word.
+/// A record in the log of a transaction coordinator, with the epoch of the coordinator that refers to it. Of two positions for one
+/// producer, the greater is the more recent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Archive, Serialize, Deserialize)]
 pub struct CoordinatorPosition {
-    /// In which the coordinator leads its partition.
+    /// The leader epoch in which the coordinator leads its partition.
     pub epoch: LeaderEpoch,
-    /// Of the record.
+    /// The record's offset.
     pub offset: Offset,
 }
 
 impl CoordinatorPosition {
-    /// Before all that any coordinator says.
+    /// A position before all real ones.
     pub const NONE: Self = Self { epoch: LeaderEpoch(-1), offset: Offset(-1) };
 }
 
 /// The end of a transaction in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Marker {
-    /// Whose.
+    /// The transaction's producer.
     pub producer: ProducerId,
-    /// Batches of lower epochs are refused behind it.
+    /// The producer epoch. Batches of lower epochs are refused after this marker.
     pub epoch: ProducerEpoch,
-    /// Whether its records count.
+    /// Whether the transaction is committed rather than aborted.
     pub commits: bool,
-    /// Of the coordinator that sends it.
+    /// The epoch of the coordinator that sends the marker.
     pub coordinator_epoch: LeaderEpoch,
-    /// Where that has logged the outcome; none where an operator ends the transaction.
+    /// The offset at which the coordinator logged the outcome, or `None` if an operator ends the transaction.
     pub decided_at: Option<Offset>,
-    /// Of one that aborts records: where the first of them stands in this partition.
+    /// For a marker that aborts records, the offset of the first of them in this partition.
     pub first: Option<Offset>,
 }
 
 impl Marker {
-    /// Where its outcome was decided, if a coordinator has.
+    /// Returns the coordinator's log position of the outcome, if a coordinator decided it.
     pub fn position(&self) -> Option<CoordinatorPosition> {
         self.decided_at.map(|offset| CoordinatorPosition { epoch: self.coordinator_epoch, offset })
     }
 
-    /// Its batch, with offsets from 0.
+    /// Encodes the marker as a batch with base offset 0.
     ///
     /// # Panics
-    /// Never: it has a record, and a small one.
+    /// Never panics: the batch has exactly one small record.
     pub fn encode(&self, now: TimestampMs) -> Bytes {
         let key = [0, 0, 0, u8::from(self.commits)];
         let mut value = [0; 6];
@@ -69,7 +69,7 @@ impl Marker {
         builder.finish().expect("it has a record, and a small one")
     }
 
-    /// The marker that a batch is; none for any other, and for one of which compaction has left no record.
+    /// Decodes a marker. Returns `None` for any other batch, and for a marker whose record compaction has removed.
     pub fn decode(batch: &[u8]) -> Option<Self> {
         let reader = RecordReader::new(batch, 0).ok().filter(|reader| reader.header().is_control())?;
         let record = reader.records().next()?.ok()?;

@@ -1,9 +1,9 @@
-//! Kafka record batches, magic 2: header views checked in place, records read and written, codecs bounded.
+//! Kafka record batches (magic 2): in-place header validation, record reading and writing, and bounded decompression.
 //!
-//! A broker mostly needs the 61-byte header: [`check_produced`] judges what a producer sent, [`stamp`] gives it its place
-//! in the log, [`Batches`] walks what a log or an answer holds. None of them allocates or decompresses. [`RecordCheck`]
-//! reads over the records of a batch once, before it is taken.
-//! Whoever needs the records themselves reads them with [`RecordReader`] and writes them with [`BatchBuilder`].
+//! A broker mostly needs the 61-byte header. [`check_produced`] validates what a producer sent, [`stamp`] assigns its position in the log,
+//! and [`Batches`] iterates over the batches in a log or a response. None of them allocates or decompresses. [`RecordCheck`] reads a
+//! batch's records once before the batch is accepted. To access the records themselves, read them with [`RecordReader`] and write them with
+//! [`BatchBuilder`].
 //!
 //! Layout, all numbers big-endian (KIP-98; <https://kafka.apache.org/documentation/#recordbatch>):
 //!
@@ -17,9 +17,9 @@
 //! | 21..23 | attributes | 57..61 | number of records |
 //! | 23..27 | last offset delta | 61.. | records, compressed together |
 //!
-//! Base offset and leader epoch lie before the checksummed part, so a broker can write them and leave the producer's
-//! checksum as it is, end to end. Only the time of an append, where a topic wants it ([`stamp_append_time`]), and a maximum
-//! that is not that of the records ([`stamp_max_timestamp`]) make it compute the checksum again.
+//! Base offset and leader epoch precede the checksummed part, so a broker can write them and keep the producer's checksum end to end. It
+//! recomputes the checksum only to set the append time, if the topic requires it ([`stamp_append_time`]), or to correct the maximum
+//! timestamp ([`stamp_max_timestamp`]).
 
 mod attributes;
 mod batches;

@@ -1,10 +1,10 @@
-//! The newest time of a batch that is stored, whatever its header says.
+//! Determines the newest record timestamp of a stored batch, regardless of its header.
 
 use super::{BatchHeader, Codec, RecordCheck, TimestampType};
 
 impl BatchHeader {
-    /// Whether it leaves the times of its records open, as some producers do: it says -1 or 0. Brokers correct that before they
-    /// take a batch, and did not always do so.
+    /// Returns whether the maximum timestamp is unset (-1 or 0), as some producers leave it. Brokers correct that before they accept a
+    /// batch, but older versions did not.
     #[inline]
     pub const fn leaves_time_open(&self) -> bool {
         self.records > 0
@@ -12,9 +12,9 @@ impl BatchHeader {
             && matches!(self.timestamp_type(), TimestampType::CreateTime)
     }
 
-    /// The same header with the newest time of the records of `batch`, which it is of: as a broker that corrects headers would have
-    /// written it. Compressed records are only looked at where it leaves their times open. Those that cannot be read, or decompress
-    /// to more than `decompressed_bytes_max`, change nothing.
+    /// Returns this header of `batch` with the maximum timestamp taken from its records, as a broker that corrects headers would have
+    /// written it. Compressed records are examined only if the maximum is unset. If they are unreadable or decompress to more than
+    /// `decompressed_bytes_max`, the header is unchanged.
     #[must_use]
     pub fn with_newest_time(self, batch: &[u8], decompressed_bytes_max: usize) -> Self {
         let is_plain = self.codec() == Ok(Codec::None);

@@ -1,23 +1,22 @@
-//! What a broker asks of the records of a batch, in one pass over them.
+//! Validates the records of a batch for a broker, in a single pass.
 
 use super::{BatchError, Record, RecordReader};
 use crate::ids::TimestampMs;
 
-/// Reads over the records of one batch after the other. Those that are not compressed are read where they lie; the others in
-/// memory that is used again.
+/// Validates the records of one batch after another. Uncompressed records are read in place, and compressed ones in a reused buffer.
 #[derive(Debug, Default)]
 pub struct RecordCheck {
     decompressed: Vec<u8>,
-    /// Of the last batch.
+    /// The decompressed size of the last batch.
     decompressed_bytes: usize,
 }
 
-/// What a record says that a topic may have a rule for.
+/// The properties of a record that a topic's rules may restrict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordFacts {
-    /// Its place in the batch, from 0.
+    /// The record's index in the batch, from 0.
     pub place: u32,
-    /// Its offset minus that of the batch: its place too, where its producer counts as it should.
+    /// The record's offset minus the base offset. Equals its index if the producer numbers records correctly.
     pub offset_delta: u32,
     /// The time that its producer gave it.
     pub timestamp: TimestampMs,
@@ -25,16 +24,15 @@ pub struct RecordFacts {
     pub has_key: bool,
 }
 
-/// Memory that is kept for the next batch. Few have more, and those take long enough to decompress that a new buffer is
-/// nothing beside it.
+/// Maximum buffer size kept for the next batch. Few batches need more, and for those an allocation is negligible next to decompression.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 
 impl RecordCheck {
-    /// Proves that a batch has exactly the records that its header says, every one of which can be read, and shows them to
-    /// `visit`. Gives the newest time among them; `i64::MIN` without records.
+    /// Verifies that a batch has exactly the records that its header declares and that all are readable, and passes each to `visit`.
+    /// Returns their newest timestamp, or `i64::MIN` without records.
     ///
     /// # Errors
-    /// Those of [`RecordReader`] and its records.
+    /// Returns the errors of [`RecordReader`] and its records.
     pub fn check(
         &mut self,
         batch: &[u8],
@@ -44,10 +42,10 @@ impl RecordCheck {
         self.check_whole(batch, decompressed_bytes_max, |facts, _| visit(facts))
     }
 
-    /// The same for who wants to see the records themselves.
+    /// Like `check`, but also passes each record itself to `visit`.
     ///
     /// # Errors
-    /// The same.
+    /// Returns the same errors as `check`.
     pub fn check_whole(
         &mut self,
         batch: &[u8],
@@ -78,7 +76,7 @@ impl RecordCheck {
         checked
     }
 
-    /// What the records of the last batch had to be decompressed to; 0 where they were not.
+    /// Returns the decompressed size of the last batch's records, or 0 if they were not compressed.
     pub const fn decompressed_bytes(&self) -> usize {
         self.decompressed_bytes
     }

@@ -1,4 +1,4 @@
-//! The records of a batch, read in place, or from one buffer when they are compressed.
+//! Reads the records of a batch, in place or, if they are compressed, from one buffer.
 
 use core::fmt;
 use core::iter::FusedIterator;
@@ -8,9 +8,9 @@ use super::varint::{read_i32, read_i64};
 use super::{BatchError, BatchHeader, Codec, HEADER_BYTES, TimestampType};
 use crate::ids::{Offset, TimestampMs};
 
-/// One batch whose records can be read: borrowed as they are, or decompressed into a buffer of its own.
+/// A reader of one batch's records, which it borrows in place or decompresses into its own buffer.
 ///
-/// [`next`](Self::next) takes one record at a time and lends it; [`records`](Self::records) gives an iterator.
+/// [`next`](Self::next) returns one borrowed record at a time, and [`records`](Self::records) returns an iterator.
 #[derive(Clone, Debug)]
 pub struct RecordReader<'a> {
     header: BatchHeader,
@@ -20,10 +20,10 @@ pub struct RecordReader<'a> {
     ended: bool,
 }
 
-/// The records of a batch, in order.
+/// An iterator over the records of a batch, in order.
 ///
-/// Malformed bytes give one error, after the sound records before them, and end the iteration. It has ended without
-/// an error only if the batch holds exactly as many records as its header says and nothing else.
+/// Malformed bytes yield one error, after the valid records before them, and end the iteration. It ends without an error only if the batch
+/// holds exactly the records that its header declares and nothing else.
 #[derive(Clone, Debug)]
 pub struct Records<'a> {
     header: BatchHeader,
@@ -35,21 +35,21 @@ pub struct Records<'a> {
 /// A record, borrowed from its batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record<'a> {
-    /// Its place in the partition; relative to the batch's base offset, so from 0 before the batch is stamped.
+    /// The record's offset in the partition. It derives from the batch's base offset, so it starts at 0 before the batch is stamped.
     pub offset: Offset,
     /// The time its producer gave it, or the batch's time of append.
     pub timestamp: TimestampMs,
     /// The key; absent is not the same as empty.
     pub key: Option<&'a [u8]>,
-    /// The value; absent marks a deletion on compacted topics.
+    /// The value. `None` is a tombstone on compacted topics.
     pub value: Option<&'a [u8]>,
     /// The headers.
     pub headers: Headers<'a>,
 }
 
-/// The headers of a record in their order, duplicates included: an iterator over (key, value) that decodes as it goes.
+/// A lazily decoding iterator over the (key, value) headers of a record, in order and including duplicates.
 ///
-/// Keys ought to be UTF-8 but are whatever their producer wrote.
+/// Keys should be UTF-8, but are returned as their producer wrote them.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Headers<'a> {
     rest: &'a [u8],
@@ -57,14 +57,14 @@ pub struct Headers<'a> {
 }
 
 impl<'a> RecordReader<'a> {
-    /// Opens the one batch that `batch` must be. Compressed records are decompressed at once, to at most
-    /// `decompressed_bytes_max` bytes; records that are not compressed are not copied and not limited.
+    /// Opens `batch`, which must be exactly one batch. Compressed records are decompressed immediately, to at most `decompressed_bytes_max`
+    /// bytes. Uncompressed records are neither copied nor limited.
     ///
-    /// The checksum is not looked at: see [`check`](super::check). Whatever the bytes are, reading them is safe.
+    /// The checksum is not verified: see [`check`](super::check). Reading arbitrary bytes is safe.
     ///
     /// # Errors
-    /// Those of [`BatchHeader::parse`] and [`Codec::decompress`]; [`BatchError::Truncated`] or
-    /// [`BatchError::TrailingBytes`] when the batch does not end where `batch` does; [`BatchError::CodecBits`].
+    /// Returns the errors of [`BatchHeader::parse`] and [`Codec::decompress`]; [`BatchError::Truncated`] or [`BatchError::TrailingBytes`]
+    /// if the batch does not end where `batch` does; [`BatchError::CodecBits`].
     pub fn new(batch: &'a [u8], decompressed_bytes_max: usize) -> Result<Self, BatchError> {
         let mut decompressed = Vec::new();
         let (header, body) = open(batch, decompressed_bytes_max, &mut decompressed)?;
@@ -72,10 +72,10 @@ impl<'a> RecordReader<'a> {
         Ok(Self { header, body, taken_bytes: 0, found: 0, ended: false })
     }
 
-    /// The same, with compressed records in memory that was used before; what lies in it is void.
+    /// Like `new`, but decompresses into `buffer`, discarding its contents.
     ///
     /// # Errors
-    /// Those of [`new`](Self::new).
+    /// Returns the errors of [`new`](Self::new).
     pub fn in_buffer(
         batch: &'a [u8],
         decompressed_bytes_max: usize,
@@ -92,12 +92,12 @@ impl<'a> RecordReader<'a> {
         &self.header
     }
 
-    /// All records as they are encoded, decompressed.
+    /// Returns the encoded records, decompressed.
     pub(super) fn body(&self) -> &[u8] {
         &self.body
     }
 
-    /// The next record, as [`Records`] gives it.
+    /// Returns the next record, as [`Records`] would.
     #[expect(
         clippy::should_implement_trait,
         reason = "the record borrows from the reader, an Iterator cannot lend"
@@ -112,15 +112,15 @@ impl<'a> RecordReader<'a> {
         record
     }
 
-    /// The records that [`next`](Self::next) has not taken: all of them, on a new reader.
+    /// Returns an iterator over the records that [`next`](Self::next) has not consumed.
     pub fn records(&self) -> Records<'_> {
         let rest = &self.body[self.taken_bytes..];
         Records { header: self.header, rest, found: self.found, ended: self.ended }
     }
 }
 
-/// The header of the one batch that `batch` must be, and its records as they lie there; none where they were appended to
-/// `decompressed`.
+/// Parses `batch`, which must be exactly one batch. Returns its header and its records in place, or `None` for the records if they were
+/// appended to `decompressed`.
 fn open<'a>(
     batch: &'a [u8],
     decompressed_bytes_max: usize,
@@ -219,7 +219,7 @@ impl<'a> Record<'a> {
 }
 
 impl<'a> Headers<'a> {
-    /// Takes the headers that `input` begins with. All are decoded once, so that iterating cannot fail.
+    /// Consumes the headers at the start of `input`. All are decoded once here, so that iterating cannot fail.
     fn take(input: &mut &'a [u8]) -> Result<Self, BatchError> {
         let count = read_i32(input)?;
         let remaining = u32::try_from(count).map_err(|_| BatchError::HeaderCount { headers: count })?;

@@ -1,4 +1,4 @@
-//! What compaction leaves of a batch: some of its records, at the offsets that they had.
+//! Rewrites a batch for compaction, keeping some of its records at their original offsets.
 
 use super::attributes::CODEC_MASK;
 use super::stamp::stamp_crc;
@@ -9,20 +9,19 @@ use super::{
 };
 use crate::ids::{LeaderEpoch, Offset, TimestampMs};
 
-/// The time of a batch without records.
+/// The timestamp of a batch without records.
 const NO_TIMESTAMP: TimestampMs = TimestampMs(-1);
 
-/// Appends to `out` what is left of the batch that `reader` has opened: the records for which `stays` says so, in their
-/// order. Offsets, times, codec and producer are as they were; so is the offset that follows the batch, also when nothing
-/// stays.
+/// Appends to `out` the batch that `reader` has opened, with only the records for which `stays` is true, in order. Offsets, timestamps,
+/// codec and producer are preserved, and so is the offset after the batch, even if no record is kept.
 ///
-/// With a `delete_horizon` the batch says from then on when its records without a value may go (KIP-534).
+/// With a `delete_horizon`, the new batch records when its tombstones may be removed (KIP-534).
 ///
 /// # Errors
-/// As [`Records`](super::Records) where its records are malformed. `out` is then as it was.
+/// Returns the errors of [`Records`](super::Records) for malformed records. `out` is then unchanged.
 ///
 /// # Panics
-/// When `stays` has fewer places than the batch has records.
+/// Panics if `stays` has fewer elements than the batch has records.
 pub fn retain(
     reader: &RecordReader<'_>,
     stays: &[bool],
@@ -77,11 +76,11 @@ pub fn retain(
     Ok(())
 }
 
-/// A batch without records and without a producer that takes the offsets from `base` to `end`, so that a log has no gap where
-/// compaction has removed all batches.
+/// Returns a batch without records or producer that spans the offsets from `base` to `end`, so that a log has no gap where compaction has
+/// removed all batches.
 ///
 /// # Panics
-/// Unless it takes from 1 to 2^31 offsets.
+/// Panics unless it spans 1 to 2^31 offsets.
 #[must_use]
 pub fn blank(base: Offset, end: Offset, leader_epoch: LeaderEpoch) -> [u8; HEADER_BYTES] {
     let last_offset_delta = i32::try_from(end.get() - base.get() - 1).ok().filter(|delta| *delta >= 0);
@@ -101,19 +100,19 @@ pub fn blank(base: Offset, end: Offset, leader_epoch: LeaderEpoch) -> [u8; HEADE
     })
 }
 
-/// The header of a batch of which no record stays, with a checksum of its own: its offsets and its producer are as they were.
+/// Returns a batch with no records left: the header with its offsets and producer, and a new checksum.
 #[must_use]
 pub fn emptied(header: &BatchHeader) -> [u8; HEADER_BYTES] {
     let mut batch = [0; HEADER_BYTES];
     let length = HEADER_BYTES as u32;
-    // Readers would open a stream that is not there.
+    // Clear the codec, or readers would try to decompress a missing stream.
     let attributes = Attributes(header.attributes.0 & !CODEC_MASK);
     BatchHeader { length, attributes, max_timestamp: NO_TIMESTAMP, records: 0, ..*header }.write(&mut batch);
     stamp_crc(&mut batch);
     batch
 }
 
-/// The next record with its length in front, and without.
+/// Consumes the next record. Returns it with and without its length prefix.
 fn take_record<'a>(rest: &mut &'a [u8]) -> Result<(&'a [u8], &'a [u8]), BatchError> {
     let whole = *rest;
     let length = read_i32(rest)?;
@@ -123,7 +122,7 @@ fn take_record<'a>(rest: &mut &'a [u8]) -> Result<(&'a [u8], &'a [u8]), BatchErr
     Ok((&whole[..whole.len() - behind.len()], fields))
 }
 
-/// A record whose time is told otherwise; `behind` is what follows its time.
+/// Writes a record with a new timestamp delta, followed by its remaining fields.
 fn put_record(attributes: u8, timestamp_delta: i64, behind: &[u8], out: &mut Vec<u8>) {
     let mut delta = Vec::with_capacity(10);
     write_i64(&mut delta, timestamp_delta);

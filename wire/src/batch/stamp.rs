@@ -1,4 +1,4 @@
-//! Header fields written into a batch that is already built.
+//! Overwrites header fields of a finished batch.
 
 use super::Attributes;
 use super::header::{
@@ -7,10 +7,10 @@ use super::header::{
 };
 use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, ProducerSequence, TimestampMs};
 
-/// Gives a batch its place in the log. Both fields lie before the checksummed bytes: the producer's checksum stays valid.
+/// Sets a batch's base offset and leader epoch. Both precede the checksummed bytes, so the producer's checksum stays valid.
 ///
 /// # Panics
-/// When `batch` is shorter than a header.
+/// Panics if `batch` is shorter than a header.
 #[inline]
 pub fn stamp(batch: &mut [u8], base_offset: Offset, leader_epoch: LeaderEpoch) {
     assert!(batch.len() >= HEADER_BYTES, "{} bytes are no batch", batch.len());
@@ -18,11 +18,11 @@ pub fn stamp(batch: &mut [u8], base_offset: Offset, leader_epoch: LeaderEpoch) {
     batch[LEADER_EPOCH].copy_from_slice(&leader_epoch.get().to_be_bytes());
 }
 
-/// Gives all records of one whole batch the time of its append (KIP-32), and computes its checksum again. The times that
-/// their producer gave them stay in it, unread: base timestamp and deltas are as they were.
+/// Sets the append time for all records of one whole batch (KIP-32), and recomputes its checksum. The producer's base timestamp and deltas
+/// stay in the batch but are ignored.
 ///
 /// # Panics
-/// When `batch` is shorter than a header.
+/// Panics if `batch` is shorter than a header.
 pub fn stamp_append_time(batch: &mut [u8], append_time: TimestampMs) {
     assert!(batch.len() >= HEADER_BYTES, "{} bytes are no batch", batch.len());
     let mut attributes = [0; size_of::<u16>()];
@@ -33,22 +33,21 @@ pub fn stamp_append_time(batch: &mut [u8], append_time: TimestampMs) {
     stamp_crc(batch);
 }
 
-/// Writes the time of its newest record into one whole batch, whose producer has left that open or wrong, and computes its
-/// checksum again.
+/// Sets the maximum timestamp of one whole batch whose producer left it unset or wrong, and recomputes its checksum.
 ///
 /// # Panics
-/// When `batch` is shorter than a header.
+/// Panics if `batch` is shorter than a header.
 pub fn stamp_max_timestamp(batch: &mut [u8], newest: TimestampMs) {
     assert!(batch.len() >= HEADER_BYTES, "{} bytes are no batch", batch.len());
     batch[MAX_TIMESTAMP].copy_from_slice(&newest.get().to_be_bytes());
     stamp_crc(batch);
 }
 
-/// Writes the identity of an idempotent producer (KIP-98) into one whole batch and computes its checksum again,
-/// for clients that learn the sequence only when they send.
+/// Writes the identity of an idempotent producer (KIP-98) into one whole batch and recomputes its checksum. For clients that learn the
+/// sequence only when they send.
 ///
 /// # Panics
-/// When `batch` is shorter than a header.
+/// Panics if `batch` is shorter than a header.
 pub fn stamp_producer(
     batch: &mut [u8],
     producer: ProducerId,

@@ -1,34 +1,34 @@
-//! Whether bytes are a sound batch, and whether a broker accepts it from a producer.
+//! Checks that bytes are a well-formed batch, and that a broker accepts it from a producer.
 
 use super::header::CHECKED_FROM;
 use super::{BatchError, BatchHeader, TimestampType};
 use crate::ids::Offset;
 
-/// What a broker or topic limits about a produced batch.
+/// The limits that a broker or topic sets on a produced batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProduceLimits {
     /// The largest batch accepted, in bytes with its header (`max.message.bytes`).
     pub batch_bytes_max: u32,
 }
 
-/// Reads the header of the one batch that `bytes` must be, and proves its checksum.
+/// Parses the header of `bytes`, which must be exactly one batch, and verifies its checksum.
 ///
-/// The records are not decoded: they may still be malformed, if their writer was.
+/// The records are not decoded, so they may still be malformed if they were written that way.
 ///
 /// # Errors
-/// Those of [`BatchHeader::parse`]; [`BatchError::Truncated`] or [`BatchError::TrailingBytes`] when the batch does not
-/// end where `bytes` does; [`BatchError::Crc`].
+/// Returns the errors of [`BatchHeader::parse`]; [`BatchError::Truncated`] or [`BatchError::TrailingBytes`] if the batch does not end where
+/// `bytes` does; [`BatchError::Crc`].
 pub fn check(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
     let header = BatchHeader::parse_whole(bytes)?;
     check_crc(&header, bytes)?;
     Ok(header)
 }
 
-/// Judges `bytes` as Kafka judges what a producer sends for one partition: exactly one sound batch, no larger than
-/// allowed, whose header keeps the rules for producers. Never decompresses: [`RecordCheck`](super::RecordCheck) judges the records.
+/// Validates what a producer sent for one partition, as Kafka does: exactly one well-formed batch, within the size limit, whose header
+/// follows the rules for producers. Never decompresses; [`RecordCheck`](super::RecordCheck) validates the records.
 ///
 /// # Errors
-/// Those of [`check`], and one of [`BatchError`]'s rules for producers.
+/// Returns the errors of [`check`], or the [`BatchError`] for the producer rule that is violated.
 pub fn check_produced(bytes: &[u8], limits: ProduceLimits) -> Result<BatchHeader, BatchError> {
     let header = BatchHeader::parse_whole(bytes)?;
     if header.length > limits.batch_bytes_max {
@@ -37,7 +37,7 @@ pub fn check_produced(bytes: &[u8], limits: ProduceLimits) -> Result<BatchHeader
             batch_bytes_max: limits.batch_bytes_max,
         });
     }
-    // Before the rules: a header that rotted on the way would be blamed on its producer.
+    // Check the CRC first, so that a header corrupted in transit is not blamed on its producer.
     check_crc(&header, bytes)?;
     check_producer_rules(&header)?;
     Ok(header)

@@ -4,7 +4,7 @@ use super::BatchError;
 
 const I32_BYTES_MAX: usize = 5;
 const I64_BYTES_MAX: usize = 10;
-/// The bits of a number that its last byte can hold, seven being in each byte before; also ends the number.
+/// The maximum value of the last byte, given seven bits in each earlier byte. It also has no continuation bit.
 const I32_LAST_BYTE_MAX: u8 = 0x0f;
 const I64_LAST_BYTE_MAX: u8 = 0x01;
 
@@ -22,7 +22,7 @@ pub(super) fn read_i64(input: &mut &[u8]) -> Result<i64, BatchError> {
     Ok((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64))
 }
 
-/// Appends `value`; a value of 32 bits takes the same bytes as a 32-bit number.
+/// Appends `value`. A value that fits 32 bits has the same encoding as a 32-bit varint.
 #[inline]
 pub(super) fn write_i64(out: &mut Vec<u8>, value: i64) {
     let mut rest = zigzag(value);

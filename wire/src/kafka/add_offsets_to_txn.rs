@@ -8,16 +8,16 @@ table! {
 
     /// The request.
     pub struct AddOffsetsToTxnRequest<'a> {
-        /// None if the producer is not transactional.
+        /// The producer's transactional id.
         transactional_id: &'a str,
         producer_id: i64,
         producer_epoch: i16,
         group_id: &'a str,
     }
 
-    /// The answer.
+    /// The response.
     pub struct AddOffsetsToTxnResponse {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled for exceeding a quota.
         throttle_time_ms: i32,
         error_code: ErrorCode,
     }

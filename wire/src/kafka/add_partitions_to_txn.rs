@@ -19,11 +19,11 @@ table! {
 
     /// An element of [`AddPartitionsToTxnRequest::transactions`].
     pub struct AddPartitionsToTxnTransaction<'a> {
-        /// None if the producer is not transactional.
+        /// The producer's transactional id.
         transactional_id: &'a str,
         producer_id: i64,
         producer_epoch: i16,
-        /// Whether to check only that the partition is in the transaction.
+        /// Whether to only verify that the partitions are in the transaction.
         verify_only: bool,
         topics: Vec<AddPartitionsToTxnTopic<'a>>,
     }
@@ -34,9 +34,9 @@ table! {
         partitions: Vec<i32>,
     }
 
-    /// The answer.
+    /// The response.
     pub struct AddPartitionsToTxnResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled for exceeding a quota.
         throttle_time_ms: i32,
         error_code: ErrorCode [4..],
         results_by_transaction: Vec<AddPartitionsToTxnResult<'a>> [4..],
@@ -45,7 +45,7 @@ table! {
 
     /// An element of [`AddPartitionsToTxnResponse::results_by_transaction`].
     pub struct AddPartitionsToTxnResult<'a> {
-        /// None if the producer is not transactional.
+        /// The producer's transactional id.
         transactional_id: Cow<'a, str>,
         topic_results: Vec<AddPartitionsToTxnTopicResult<'a>>,
     }

@@ -11,7 +11,7 @@ table! {
     /// The request.
     pub struct AlterClientQuotasRequest<'a> {
         entries: Vec<AlteredEntry<'a>>,
-        /// Whether to check only.
+        /// Whether to validate the request without applying it.
         validate_only: bool,
     }
 
@@ -31,13 +31,13 @@ table! {
     pub struct OpData<'a> {
         key: &'a str,
         value: f64,
-        /// Whether the value goes, instead of being set.
+        /// Whether the value is removed instead of set.
         remove: bool,
     }
 
-    /// The answer.
+    /// The response.
     pub struct AlterClientQuotasResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled for exceeding a quota.
         throttle_time_ms: i32,
         entries: Vec<EntryData<'a>>,
     }

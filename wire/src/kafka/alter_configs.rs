@@ -11,7 +11,7 @@ table! {
     /// The request.
     pub struct AlterConfigsRequest<'a> {
         resources: Vec<AlterConfigsResource<'a>>,
-        /// Whether to check only.
+        /// Whether to validate the request without applying it.
         validate_only: bool,
     }
 
@@ -29,14 +29,14 @@ table! {
         value: Option<&'a str>,
     }
 
-    /// The answer.
+    /// The response.
     pub struct AlterConfigsResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled for exceeding a quota.
         throttle_time_ms: i32,
         responses: Vec<AlterConfigsResourceResponse<'a>>,
     }
 
-    /// An element of [`AlterConfigsResponse::responses`], and of the answer to IncrementalAlterConfigs.
+    /// An element of [`AlterConfigsResponse::responses`], and of the response to IncrementalAlterConfigs.
     pub struct AlterConfigsResourceResponse<'a> {
         error_code: ErrorCode,
         error_message: Option<Cow<'a, str>>,

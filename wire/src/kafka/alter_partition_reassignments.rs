@@ -1,4 +1,4 @@
-//! Moves partitions to other replicas.
+//! Reassigns partitions to other replicas.
 
 use std::borrow::Cow;
 
@@ -24,13 +24,13 @@ table! {
     /// An element of [`ReassignableTopic::partitions`].
     pub struct ReassignablePartition {
         partition_index: i32,
-        /// None calls off a move under way.
+        /// None cancels a reassignment in progress.
         replicas: Option<Vec<i32>>,
     }
 
-    /// The answer.
+    /// The response.
     pub struct AlterPartitionReassignmentsResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled for exceeding a quota.
         throttle_time_ms: i32,
         allow_replication_factor_change: bool [1.., else true],
         error_code: ErrorCode,

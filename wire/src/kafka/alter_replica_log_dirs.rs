@@ -25,9 +25,9 @@ table! {
         partitions: Vec<i32>,
     }
 
-    /// The answer.
+    /// The response.
     pub struct AlterReplicaLogDirsResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled for exceeding a quota.
         throttle_time_ms: i32,
         results: Vec<AlterReplicaLogDirTopicResult<'a>>,
     }

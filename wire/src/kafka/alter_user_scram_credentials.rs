@@ -29,9 +29,9 @@ table! {
         salted_password: &'a [u8],
     }
 
-    /// The answer.
+    /// The response.
     pub struct AlterUserScramCredentialsResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled for exceeding a quota.
         throttle_time_ms: i32,
         results: Vec<AlterUserScramCredentialsResult<'a>>,
     }

@@ -1,4 +1,4 @@
-//! Says which APIs and versions a broker has; the first request of a connection.
+//! Lists the APIs and versions that a broker supports; the first request of a connection.
 
 use core::ops::RangeInclusive;
 use std::borrow::Cow;
@@ -15,20 +15,20 @@ table! {
         client_software_name: &'a str [3..],
         /// Letters, digits, dots and hyphens.
         client_software_version: &'a str [3..],
-        /// The cluster that the client means (KIP-1242).
+        /// The cluster that the client intends to reach (KIP-1242).
         cluster_id: Option<&'a str> [5..],
-        /// The node that the client means; -1 for any (KIP-1242).
+        /// The node that the client intends to reach; -1 for any (KIP-1242).
         node_id: i32 [5.., else -1],
     }
 
-    /// The answer.
+    /// The response.
     pub struct ApiVersionsResponse<'a> {
         error_code: ErrorCode,
         api_keys: Vec<ApiVersion>,
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled for exceeding a quota.
         throttle_time_ms: i32 [1..],
         supported_features: Vec<SupportedFeatureKey<'a>> [3.., tag 0],
-        /// -1 if unknown: the features count for nothing then.
+        /// -1 if unknown, in which case the finalized features are invalid.
         finalized_features_epoch: i64 [3.., tag 1, else -1],
         finalized_features: Vec<FinalizedFeatureKey<'a>> [3.., tag 2],
         zk_migration_ready: bool [3.., tag 3],
@@ -57,9 +57,9 @@ table! {
 }
 
 impl ApiVersion {
-    /// What clients are told of an API that is served in `versions`.
+    /// Returns the entry advertised to clients for an API that is served in `versions`.
     ///
-    /// Produce is said to begin at version 0, though none below 3 is served: librdkafka up to 2.10 compresses only then.
+    /// Produce is advertised from version 0 although none below 3 is served, because librdkafka up to 2.10 compresses only then.
     pub fn told(api: Api, versions: &RangeInclusive<i16>) -> Self {
         let min_version = if api == Api::Produce { 0 } else { *versions.start() };
         Self { api_key: api.key(), min_version, max_version: *versions.end() }
@@ -67,8 +67,8 @@ impl ApiVersion {
 }
 
 impl ApiVersionsResponse<'_> {
-    /// The answer to a version of this request that is not served in `versions`: always to be written as version 0, which
-    /// every client reads. It names this API alone, and the client asks again.
+    /// Returns the response to a request version outside `versions`. It must be encoded as version 0, which every client reads. It lists
+    /// only this API, and the client retries.
     pub fn unsupported(versions: &RangeInclusive<i16>) -> Self {
         Self {
             error_code: ErrorCode::UnsupportedVersion,

@@ -15,9 +15,9 @@ table! {
         include_authorized_operations: bool,
     }
 
-    /// The answer.
+    /// The response.
     pub struct ConsumerGroupDescribeResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled for exceeding a quota.
         throttle_time_ms: i32,
         groups: Elements<DescribedGroup<'a>>,
     }
@@ -33,7 +33,7 @@ table! {
         assignment_epoch: i32,
         assignor_name: Cow<'a, str>,
         members: Vec<Member<'a>>,
-        /// A bit an operation; `i32::MIN` unless asked for.
+        /// One bit per authorized operation; `i32::MIN` unless requested.
         authorized_operations: i32 [.., else i32::MIN],
     }
 
@@ -45,7 +45,7 @@ table! {
         member_epoch: i32,
         client_id: Cow<'a, str>,
         client_host: Cow<'a, str>,
-        /// None if they are as before.
+        /// The topics that the member subscribes to.
         subscribed_topic_names: Vec<Cow<'a, str>>,
         subscribed_topic_regex: Option<Cow<'a, str>>,
         assignment: Assignment<'a>,

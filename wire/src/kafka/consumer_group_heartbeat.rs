@@ -1,4 +1,4 @@
-//! Joins, keeps and leaves a group of the consumer protocol (KIP-848).
+//! Joins, stays in or leaves a group of the consumer protocol (KIP-848).
 
 use std::borrow::Cow;
 
@@ -17,13 +17,13 @@ table! {
         member_epoch: i32,
         instance_id: Option<&'a str>,
         rack_id: Option<&'a str>,
-        /// -1 if it is as before.
+        /// -1 if unchanged.
         rebalance_timeout_ms: i32 [.., else -1],
-        /// None if they are as before.
+        /// None if unchanged.
         subscribed_topic_names: Option<Vec<&'a str>>,
         subscribed_topic_regex: Option<&'a str> [1..],
         server_assignor: Option<&'a str>,
-        /// What the member has; None if it is as before.
+        /// The partitions that the member owns; None if unchanged.
         topic_partitions: Option<Vec<TopicPartitions>>,
     }
 
@@ -33,16 +33,16 @@ table! {
         partitions: Vec<i32>,
     }
 
-    /// The answer.
+    /// The response.
     pub struct ConsumerGroupHeartbeatResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled for exceeding a quota.
         throttle_time_ms: i32,
         error_code: ErrorCode,
         error_message: Option<Cow<'a, str>>,
         member_id: Option<Cow<'a, str>>,
         member_epoch: i32,
         heartbeat_interval_ms: i32,
-        /// None if it is as before.
+        /// None if unchanged.
         assignment: Option<Assignment>,
     }
 

@@ -1,4 +1,4 @@
-//! Creates access rules.
+//! Creates ACLs.
 
 use std::borrow::Cow;
 
@@ -25,9 +25,9 @@ table! {
         permission_type: i8,
     }
 
-    /// The answer.
+    /// The response.
     pub struct CreateAclsResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled for exceeding a quota.
         throttle_time_ms: i32,
         results: Vec<AclCreationResult<'a>>,
     }

@@ -1,4 +1,4 @@
-//! Raises the number of partitions of topics.
+//! Increases the partition count of topics.
 
 use std::borrow::Cow;
 
@@ -12,16 +12,16 @@ table! {
     pub struct CreatePartitionsRequest<'a> {
         topics: Vec<CreatePartitionsTopic<'a>>,
         timeout_ms: i32,
-        /// Whether to check only.
+        /// Whether to validate the request without applying it.
         validate_only: bool,
     }
 
     /// An element of [`CreatePartitionsRequest::topics`].
     pub struct CreatePartitionsTopic<'a> {
         name: &'a str,
-        /// The new number, not what is added.
+        /// The new total, not the increment.
         count: i32,
-        /// The brokers of each new partition; None to leave it to the cluster.
+        /// The brokers of each new partition; None lets the cluster choose.
         assignments: Option<Vec<CreatePartitionsAssignment>>,
     }
 
@@ -30,9 +30,9 @@ table! {
         broker_ids: Vec<i32>,
     }
 
-    /// The answer.
+    /// The response.
     pub struct CreatePartitionsResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled for exceeding a quota.
         throttle_time_ms: i32,
         results: Vec<CreatePartitionsTopicResult<'a>>,
     }

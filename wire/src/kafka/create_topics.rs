@@ -13,18 +13,18 @@ table! {
     pub struct CreateTopicsRequest<'a> {
         topics: Vec<CreatableTopic<'a>>,
         timeout_ms: i32 [.., else 60_000],
-        /// Whether to check only.
+        /// Whether to validate the request without applying it.
         validate_only: bool,
     }
 
     /// An element of [`CreateTopicsRequest::topics`].
     pub struct CreatableTopic<'a> {
         name: &'a str,
-        /// -1 for the broker's default, or if `assignments` says it.
+        /// -1 for the broker's default, or if `assignments` is given.
         num_partitions: i32,
-        /// -1 for the broker's default, or if `assignments` says it.
+        /// -1 for the broker's default, or if `assignments` is given.
         replication_factor: i16,
-        /// Which brokers have which partition; empty to leave it to the cluster.
+        /// The brokers of each partition; empty lets the cluster choose.
         assignments: Vec<CreatableReplicaAssignment>,
         configs: Vec<CreatableTopicConfig<'a>>,
     }
@@ -41,9 +41,9 @@ table! {
         value: Option<&'a str>,
     }
 
-    /// The answer.
+    /// The response.
     pub struct CreateTopicsResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled for exceeding a quota.
         throttle_time_ms: i32,
         topics: Elements<CreatableTopicResult<'a>>,
     }
@@ -54,11 +54,11 @@ table! {
         topic_id: TopicId [7..],
         error_code: ErrorCode,
         error_message: Option<Cow<'a, str>>,
-        /// Why `configs` is not told.
+        /// The reason why `configs` is omitted.
         topic_config_error_code: ErrorCode [5.., tag 0],
         num_partitions: i32 [5.., else -1],
         replication_factor: i16 [5.., else -1],
-        /// The topic's settings; None if they are not told.
+        /// The topic's settings; None if they are omitted.
         configs: Option<Vec<CreatableTopicConfigs<'a>>> [5..],
     }
 

@@ -1,4 +1,4 @@
-//! Deletes access rules.
+//! Deletes ACLs.
 
 use std::borrow::Cow;
 
@@ -24,9 +24,9 @@ table! {
         permission_type: i8,
     }
 
-    /// The answer.
+    /// The response.
     pub struct DeleteAclsResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled for exceeding a quota.
         throttle_time_ms: i32,
         filter_results: Vec<DeleteAclsFilterResult<'a>>,
     }

@@ -13,9 +13,9 @@ table! {
         groups_names: Vec<&'a str>,
     }
 
-    /// The answer.
+    /// The response.
     pub struct DeleteGroupsResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled for exceeding a quota.
         throttle_time_ms: i32,
         results: Elements<DeletableGroupResult<'a>>,
     }

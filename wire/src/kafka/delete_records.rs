@@ -23,13 +23,13 @@ table! {
     /// An element of [`DeleteRecordsTopic::partitions`].
     pub struct DeleteRecordsPartition {
         partition_index: i32,
-        /// All records below it go; -1 stands for the high watermark.
+        /// Records below this offset are deleted; -1 means the high watermark.
         offset: i64,
     }
 
-    /// The answer.
+    /// The response.
     pub struct DeleteRecordsResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled for exceeding a quota.
         throttle_time_ms: i32,
         topics: Vec<DeleteRecordsTopicResult<'a>>,
     }
@@ -43,7 +43,7 @@ table! {
     /// An element of [`DeleteRecordsTopicResult::partitions`].
     pub struct DeleteRecordsPartitionResult {
         partition_index: i32,
-        /// The first offset that is left.
+        /// The new log start offset.
         low_watermark: i64,
         error_code: ErrorCode,
     }

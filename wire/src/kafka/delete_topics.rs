@@ -23,9 +23,9 @@ table! {
         topic_id: TopicId,
     }
 
-    /// The answer.
+    /// The response.
     pub struct DeleteTopicsResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled for exceeding a quota.
         throttle_time_ms: i32,
         responses: Vec<DeletableTopicResult<'a>>,
     }

@@ -1,4 +1,4 @@
-//! Lists access rules.
+//! Lists ACLs.
 
 use std::borrow::Cow;
 
@@ -19,9 +19,9 @@ table! {
         permission_type: i8,
     }
 
-    /// The answer.
+    /// The response.
     pub struct DescribeAclsResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled for exceeding a quota.
         throttle_time_ms: i32,
         error_code: ErrorCode,
         error_message: Option<Cow<'a, str>>,

@@ -1,4 +1,4 @@
-//! The quotas of users, clients and addresses.
+//! Describes the quotas of users, clients and addresses.
 
 use std::borrow::Cow;
 
@@ -23,9 +23,9 @@ table! {
         r#match: Option<&'a str>,
     }
 
-    /// The answer.
+    /// The response.
     pub struct DescribeClientQuotasResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled for exceeding a quota.
         throttle_time_ms: i32,
         error_code: ErrorCode,
         error_message: Option<Cow<'a, str>>,

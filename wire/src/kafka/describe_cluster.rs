@@ -1,4 +1,4 @@
-//! The brokers of the cluster and its controller.
+//! Describes the cluster's brokers and controller.
 
 use std::borrow::Cow;
 
@@ -16,9 +16,9 @@ table! {
         include_fenced_brokers: bool [2..],
     }
 
-    /// The answer.
+    /// The response.
     pub struct DescribeClusterResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled for exceeding a quota.
         throttle_time_ms: i32,
         error_code: ErrorCode,
         error_message: Option<Cow<'a, str>>,
@@ -27,7 +27,7 @@ table! {
         cluster_id: Cow<'a, str>,
         controller_id: i32 [.., else -1],
         brokers: Vec<DescribeClusterBroker<'a>>,
-        /// A bit an operation; `i32::MIN` unless asked for.
+        /// One bit per authorized operation; `i32::MIN` unless requested.
         cluster_authorized_operations: i32 [.., else i32::MIN],
     }
 

@@ -1,4 +1,4 @@
-//! The settings of topics, brokers and groups.
+//! Describes the settings of topics, brokers and groups.
 
 use std::borrow::Cow;
 
@@ -20,13 +20,13 @@ table! {
         /// 2: topic. 4: broker. 8: logger of a broker. 16: client metrics. 32: group.
         resource_type: i8,
         resource_name: &'a str,
-        /// None asks for all.
+        /// None requests all.
         configuration_keys: Option<Vec<&'a str>>,
     }
 
-    /// The answer.
+    /// The response.
     pub struct DescribeConfigsResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled for exceeding a quota.
         throttle_time_ms: i32,
         results: Elements<DescribeConfigsResult<'a>>,
     }
@@ -49,7 +49,7 @@ table! {
         /// 1: topic. 2: this broker. 3: all brokers. 4: the broker's configuration file. 5: default. 8: group.
         config_source: i8 [.., else -1],
         is_sensitive: bool,
-        /// Where the value can come from, the one that counts first.
+        /// The possible sources of the value, in order of precedence.
         synonyms: Vec<DescribeConfigsSynonym<'a>>,
         /// 1: boolean. 2: string. 3: int. 4: short. 5: long. 6: double. 7: list. 8: class. 9: password.
         config_type: i8 [3..],

@@ -14,9 +14,9 @@ table! {
         include_authorized_operations: bool [3..],
     }
 
-    /// The answer.
+    /// The response.
     pub struct DescribeGroupsResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled for exceeding a quota.
         throttle_time_ms: i32 [1..],
         groups: Elements<DescribedGroup<'a>>,
     }
@@ -28,18 +28,18 @@ table! {
         group_id: Cow<'a, str>,
         /// `PreparingRebalance`, `CompletingRebalance`, `Stable`, `Empty` or `Dead`.
         group_state: Cow<'a, str>,
-        /// `consumer` for consumers; others have groups too.
+        /// `consumer` for consumer groups; other kinds of clients use groups too.
         protocol_type: Cow<'a, str>,
         protocol_data: Cow<'a, str>,
         members: Vec<DescribedGroupMember<'a>>,
-        /// A bit an operation; `i32::MIN` unless asked for.
+        /// One bit per authorized operation; `i32::MIN` unless requested.
         authorized_operations: i32 [3.., else i32::MIN],
     }
 
     /// An element of [`DescribedGroup::members`].
     pub struct DescribedGroupMember<'a> {
         member_id: Cow<'a, str>,
-        /// Names a static member, who keeps its place over a restart.
+        /// Identifies a static member, which keeps its membership across restarts.
         group_instance_id: Option<Cow<'a, str>> [4..],
         client_id: Cow<'a, str>,
         client_host: Cow<'a, str>,

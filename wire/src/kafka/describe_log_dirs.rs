@@ -1,4 +1,4 @@
-//! What the log directories of a broker hold.
+//! Describes the log directories of a broker.
 
 use std::borrow::Cow;
 
@@ -10,7 +10,7 @@ table! {
 
     /// The request.
     pub struct DescribeLogDirsRequest<'a> {
-        /// None asks for all.
+        /// None requests all.
         topics: Option<Vec<DescribableLogDirTopic<'a>>>,
     }
 
@@ -20,9 +20,9 @@ table! {
         partitions: Vec<i32>,
     }
 
-    /// The answer.
+    /// The response.
     pub struct DescribeLogDirsResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled for exceeding a quota.
         throttle_time_ms: i32,
         error_code: ErrorCode [3..],
         results: Vec<DescribeLogDirsResult<'a>>,
@@ -35,7 +35,7 @@ table! {
         topics: Elements<DescribeLogDirsTopic<'a>>,
         /// Size of the volume; -1 if unknown.
         total_bytes: i64 [4.., else -1],
-        /// Room on the volume; -1 if unknown.
+        /// Usable space on the volume; -1 if unknown.
         usable_bytes: i64 [4.., else -1],
     }
 
@@ -49,9 +49,9 @@ table! {
     pub struct DescribeLogDirsPartition {
         partition_index: i32,
         partition_size: i64,
-        /// How far the replica is behind the high watermark, or a copy behind the replica.
+        /// The replica's lag behind the high watermark, or a future replica's lag behind the current one.
         offset_lag: i64,
-        /// Whether this copy will take the replica's place.
+        /// Whether this is a future replica, which will replace the current one.
         is_future_key: bool,
     }
 }

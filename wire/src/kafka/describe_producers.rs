@@ -1,4 +1,4 @@
-//! The producers that a partition remembers.
+//! Describes the producers known to a partition.
 
 use std::borrow::Cow;
 
@@ -19,9 +19,9 @@ table! {
         partition_indexes: Vec<i32>,
     }
 
-    /// The answer.
+    /// The response.
     pub struct DescribeProducersResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled for exceeding a quota.
         throttle_time_ms: i32,
         topics: Vec<TopicResponse<'a>>,
     }

@@ -1,4 +1,4 @@
-//! The voters of the metadata log and how far they are.
+//! Describes the voters of the metadata log and their progress.
 
 use std::borrow::Cow;
 
@@ -24,7 +24,7 @@ table! {
         partition_index: i32,
     }
 
-    /// The answer.
+    /// The response.
     pub struct DescribeQuorumResponse<'a> {
         error_code: ErrorCode,
         error_message: Option<Cow<'a, str>> [2..],

@@ -1,4 +1,4 @@
-//! Topics with their partitions, a page at a time.
+//! Describes topics and their partitions, one page at a time.
 
 use std::borrow::Cow;
 
@@ -12,9 +12,9 @@ table! {
     /// The request.
     pub struct DescribeTopicPartitionsRequest<'a> {
         topics: Vec<TopicRequest<'a>>,
-        /// How many partitions the answer may have.
+        /// Maximum number of partitions in the response.
         response_partition_limit: i32 [.., else 2_000],
-        /// Where to go on; None begins at the front.
+        /// Where to continue; None starts at the beginning.
         cursor: Option<Cursor<'a>>,
     }
 
@@ -29,12 +29,12 @@ table! {
         partition_index: i32,
     }
 
-    /// The answer.
+    /// The response.
     pub struct DescribeTopicPartitionsResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled for exceeding a quota.
         throttle_time_ms: i32,
         topics: Elements<DescribeTopicPartitionsResponseTopic<'a>>,
-        /// Where to go on; None if this was all.
+        /// Where to continue; None if this is the last page.
         next_cursor: Option<NextCursor<'a>>,
     }
 
@@ -45,7 +45,7 @@ table! {
         topic_id: TopicId,
         is_internal: bool,
         partitions: Vec<DescribeTopicPartitionsResponsePartition>,
-        /// A bit an operation; `i32::MIN` unless asked for.
+        /// One bit per authorized operation; `i32::MIN` unless requested.
         topic_authorized_operations: i32 [.., else i32::MIN],
     }
 
@@ -56,11 +56,11 @@ table! {
         leader_id: i32,
         leader_epoch: i32 [.., else -1],
         replica_nodes: Vec<i32>,
-        /// Replicas in sync.
+        /// The in-sync replicas.
         isr_nodes: Vec<i32>,
-        /// None where the cluster does not keep them.
+        /// None if the cluster does not track eligible leader replicas.
         eligible_leader_replicas: Option<Vec<i32>>,
-        /// None where the cluster does not keep them.
+        /// None if the cluster does not track eligible leader replicas.
         last_known_elr: Option<Vec<i32>>,
         offline_replicas: Vec<i32>,
     }

@@ -13,9 +13,9 @@ table! {
         transactional_ids: Vec<&'a str>,
     }
 
-    /// The answer.
+    /// The response.
     pub struct DescribeTransactionsResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled for exceeding a quota.
         throttle_time_ms: i32,
         transaction_states: Vec<TransactionState<'a>>,
     }
@@ -23,7 +23,7 @@ table! {
     /// An element of [`DescribeTransactionsResponse::transaction_states`].
     pub struct TransactionState<'a> {
         error_code: ErrorCode,
-        /// None if the producer is not transactional.
+        /// The producer's transactional id.
         transactional_id: Cow<'a, str>,
         transaction_state: Cow<'a, str>,
         transaction_timeout_ms: i32,

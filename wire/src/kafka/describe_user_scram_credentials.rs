@@ -1,4 +1,4 @@
-//! The SCRAM credentials of users.
+//! Describes the SCRAM credentials of users.
 
 use std::borrow::Cow;
 
@@ -18,9 +18,9 @@ table! {
         name: &'a str,
     }
 
-    /// The answer.
+    /// The response.
     pub struct DescribeUserScramCredentialsResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled for exceeding a quota.
         throttle_time_ms: i32,
         error_code: ErrorCode,
         error_message: Option<Cow<'a, str>>,

@@ -10,9 +10,9 @@ table! {
 
     /// The request.
     pub struct ElectLeadersRequest<'a> {
-        /// 0: the preferred replica. 1: any that lives, if none is in sync.
+        /// 0: the preferred replica. 1: any live replica, if none is in sync.
         election_type: i8 [1..],
-        /// None stands for all.
+        /// None means all partitions.
         topic_partitions: Option<Vec<TopicPartitions<'a>>>,
         timeout_ms: i32 [.., else 60_000],
     }
@@ -23,9 +23,9 @@ table! {
         partitions: Vec<i32>,
     }
 
-    /// The answer.
+    /// The response.
     pub struct ElectLeadersResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled for exceeding a quota.
         throttle_time_ms: i32,
         error_code: ErrorCode [1..],
         replica_election_results: Vec<ReplicaElectionResult<'a>>,

@@ -8,7 +8,7 @@ table! {
 
     /// The request.
     pub struct EndTxnRequest<'a> {
-        /// None if the producer is not transactional.
+        /// The producer's transactional id.
         transactional_id: &'a str,
         producer_id: i64,
         producer_epoch: i16,
@@ -16,9 +16,9 @@ table! {
         committed: bool,
     }
 
-    /// The answer.
+    /// The response.
     pub struct EndTxnResponse {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled for exceeding a quota.
         throttle_time_ms: i32,
         error_code: ErrorCode,
         producer_id: i64 [5.., else -1],

@@ -1,11 +1,11 @@
-//! Error codes as Kafka numbers and names them.
+//! Kafka's error codes, with their numbers and names.
 
 use core::fmt;
 
 /// Declares the codes with their numbers and names.
 macro_rules! errors {
     ($( $(#[$about:meta])* $code:ident = $number:literal, $name:literal; )+) => {
-        /// What an answer says went wrong.
+        /// The error code of a response.
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
         #[repr(i16)]
         #[non_exhaustive]
@@ -17,7 +17,7 @@ macro_rules! errors {
             /// Every code, for tables and tests.
             pub const ALL: &'static [Self] = &[$( Self::$code ),+];
 
-            /// The code behind a number; one of a newer broker is unknown, as clients take it.
+            /// Returns the code for a number. An unknown number from a newer broker maps to `UnknownServerError`, as in clients.
             pub const fn from_number(number: i16) -> Self {
                 match number {
                     $( $number => Self::$code, )+
@@ -25,7 +25,7 @@ macro_rules! errors {
                 }
             }
 
-            /// Kafka's name, as its tools and documentation have it.
+            /// Returns the name used by Kafka's tools and documentation.
             pub const fn name(self) -> &'static str {
                 match self {
                     $( Self::$code => $name, )+
@@ -36,7 +36,7 @@ macro_rules! errors {
 }
 
 errors! {
-    /// Something else; the message or the log says more.
+    /// An unexpected error. The message or the log has details.
     UnknownServerError = -1, "UNKNOWN_SERVER_ERROR";
     /// Nothing went wrong.
     #[default]
@@ -47,35 +47,35 @@ errors! {
     CorruptMessage = 2, "CORRUPT_MESSAGE";
     /// This node has no such topic or partition.
     UnknownTopicOrPartition = 3, "UNKNOWN_TOPIC_OR_PARTITION";
-    /// A fetch with a size that is not allowed.
+    /// The fetch size is invalid.
     InvalidFetchSize = 4, "INVALID_FETCH_SIZE";
-    /// The partition has no leader that is known.
+    /// The partition has no known leader.
     LeaderNotAvailable = 5, "LEADER_NOT_AVAILABLE";
     /// This node does not lead the partition.
     NotLeaderOrFollower = 6, "NOT_LEADER_OR_FOLLOWER";
-    /// The request's time is over.
+    /// The request timed out.
     RequestTimedOut = 7, "REQUEST_TIMED_OUT";
     /// The broker is not available.
     BrokerNotAvailable = 8, "BROKER_NOT_AVAILABLE";
     /// The replica is not available.
     ReplicaNotAvailable = 9, "REPLICA_NOT_AVAILABLE";
-    /// A batch above the largest size that the topic takes.
+    /// The batch exceeds the topic's maximum size.
     MessageTooLarge = 10, "MESSAGE_TOO_LARGE";
     /// Another controller has taken over.
     StaleControllerEpoch = 11, "STALE_CONTROLLER_EPOCH";
-    /// The text beside a committed offset is too long.
+    /// The metadata of a committed offset is too long.
     OffsetMetadataTooLarge = 12, "OFFSET_METADATA_TOO_LARGE";
-    /// The connection ended before the answer; only clients say it.
+    /// The connection closed before the response arrived. Only clients report this.
     NetworkException = 13, "NETWORK_EXCEPTION";
     /// The coordinator is still reading its log.
     CoordinatorLoadInProgress = 14, "COORDINATOR_LOAD_IN_PROGRESS";
-    /// Nobody coordinates the group or transaction yet.
+    /// The group or transaction has no coordinator yet.
     CoordinatorNotAvailable = 15, "COORDINATOR_NOT_AVAILABLE";
     /// Another node coordinates the group or transaction.
     NotCoordinator = 16, "NOT_COORDINATOR";
-    /// A topic name that is not allowed, or an internal topic.
+    /// The topic name is invalid, or the topic is internal.
     InvalidTopic = 17, "INVALID_TOPIC_EXCEPTION";
-    /// A batch above the size of a segment.
+    /// The batch exceeds the segment size.
     RecordListTooLarge = 18, "RECORD_LIST_TOO_LARGE";
     /// Fewer replicas are in sync than the topic requires; nothing was stored.
     NotEnoughReplicas = 19, "NOT_ENOUGH_REPLICAS";
@@ -83,9 +83,9 @@ errors! {
     NotEnoughReplicasAfterAppend = 20, "NOT_ENOUGH_REPLICAS_AFTER_APPEND";
     /// `acks` is none of -1, 0 and 1.
     InvalidRequiredAcks = 21, "INVALID_REQUIRED_ACKS";
-    /// Not the group's generation.
+    /// The generation is not the group's current one.
     IllegalGeneration = 22, "ILLEGAL_GENERATION";
-    /// The member shares no protocol with the group's others.
+    /// The member has no protocol in common with the group's other members.
     InconsistentGroupProtocol = 23, "INCONSISTENT_GROUP_PROTOCOL";
     /// A group id that is not allowed.
     InvalidGroupId = 24, "INVALID_GROUP_ID";
@@ -93,23 +93,23 @@ errors! {
     UnknownMemberId = 25, "UNKNOWN_MEMBER_ID";
     /// A session timeout outside what the broker allows.
     InvalidSessionTimeout = 26, "INVALID_SESSION_TIMEOUT";
-    /// The group rebalances: join again.
+    /// The group is rebalancing, so the member must rejoin.
     RebalanceInProgress = 27, "REBALANCE_IN_PROGRESS";
-    /// More offsets than one commit may have.
+    /// The commit has too many offsets.
     InvalidCommitOffsetSize = 28, "INVALID_COMMIT_OFFSET_SIZE";
-    /// Not allowed on this topic.
+    /// The client is not authorized for this topic.
     TopicAuthorizationFailed = 29, "TOPIC_AUTHORIZATION_FAILED";
-    /// Not allowed on this group.
+    /// The client is not authorized for this group.
     GroupAuthorizationFailed = 30, "GROUP_AUTHORIZATION_FAILED";
-    /// Not allowed on this cluster.
+    /// The client is not authorized for this cluster operation.
     ClusterAuthorizationFailed = 31, "CLUSTER_AUTHORIZATION_FAILED";
     /// A timestamp outside the window that the topic allows.
     InvalidTimestamp = 32, "INVALID_TIMESTAMP";
-    /// A SASL mechanism that this listener does not have.
+    /// This listener does not support the SASL mechanism.
     UnsupportedSaslMechanism = 33, "UNSUPPORTED_SASL_MECHANISM";
-    /// Authentication does not stand where this request belongs.
+    /// The request is not valid in the current authentication state.
     IllegalSaslState = 34, "ILLEGAL_SASL_STATE";
-    /// The API has no such version here.
+    /// This version of the API is not supported.
     UnsupportedVersion = 35, "UNSUPPORTED_VERSION";
     /// A topic of this name exists.
     TopicAlreadyExists = 36, "TOPIC_ALREADY_EXISTS";
@@ -117,7 +117,7 @@ errors! {
     InvalidPartitions = 37, "INVALID_PARTITIONS";
     /// A replication factor below 1 or above the number of nodes.
     InvalidReplicationFactor = 38, "INVALID_REPLICATION_FACTOR";
-    /// Replicas placed where they cannot be.
+    /// The replica assignment is invalid.
     InvalidReplicaAssignment = 39, "INVALID_REPLICA_ASSIGNMENT";
     /// A setting that does not exist, or with a value that is not allowed.
     InvalidConfig = 40, "INVALID_CONFIG";
@@ -125,17 +125,17 @@ errors! {
     NotController = 41, "NOT_CONTROLLER";
     /// A request that contradicts itself or the protocol.
     InvalidRequest = 42, "INVALID_REQUEST";
-    /// The format of the batches does not allow it.
+    /// The record format does not support the request.
     UnsupportedForMessageFormat = 43, "UNSUPPORTED_FOR_MESSAGE_FORMAT";
-    /// Against a policy of the cluster.
+    /// The request violates a policy of the cluster.
     PolicyViolation = 44, "POLICY_VIOLATION";
     /// The producer's sequence leaves a gap.
     OutOfOrderSequenceNumber = 45, "OUT_OF_ORDER_SEQUENCE_NUMBER";
-    /// A duplicate of a batch older than those remembered: it is stored.
+    /// The batch duplicates one older than those remembered, and is already stored.
     DuplicateSequenceNumber = 46, "DUPLICATE_SEQUENCE_NUMBER";
     /// The producer has a newer epoch.
     InvalidProducerEpoch = 47, "INVALID_PRODUCER_EPOCH";
-    /// Not in the transaction's present state.
+    /// The operation is not valid in the transaction's current state.
     InvalidTxnState = 48, "INVALID_TXN_STATE";
     /// The transactional id has another producer id.
     InvalidProducerIdMapping = 49, "INVALID_PRODUCER_ID_MAPPING";
@@ -145,9 +145,9 @@ errors! {
     ConcurrentTransactions = 51, "CONCURRENT_TRANSACTIONS";
     /// Another coordinator has taken over the transaction.
     TransactionCoordinatorFenced = 52, "TRANSACTION_COORDINATOR_FENCED";
-    /// Not allowed with this transactional id.
+    /// The client is not authorized for this transactional id.
     TransactionalIdAuthorizationFailed = 53, "TRANSACTIONAL_ID_AUTHORIZATION_FAILED";
-    /// There is no security on this listener.
+    /// Security features are disabled on this listener.
     SecurityDisabled = 54, "SECURITY_DISABLED";
     /// Not tried, because another part of the request failed.
     OperationNotAttempted = 55, "OPERATION_NOT_ATTEMPTED";
@@ -161,19 +161,19 @@ errors! {
     UnknownProducerId = 59, "UNKNOWN_PRODUCER_ID";
     /// The partition is being moved.
     ReassignmentInProgress = 60, "REASSIGNMENT_IN_PROGRESS";
-    /// There are no delegation tokens here.
+    /// Delegation tokens are not enabled.
     DelegationTokenAuthDisabled = 61, "DELEGATION_TOKEN_AUTH_DISABLED";
     /// There is no such delegation token.
     DelegationTokenNotFound = 62, "DELEGATION_TOKEN_NOT_FOUND";
-    /// The delegation token belongs to somebody else.
+    /// The delegation token has another owner.
     DelegationTokenOwnerMismatch = 63, "DELEGATION_TOKEN_OWNER_MISMATCH";
-    /// No delegation token over a connection like this.
+    /// Delegation token requests are not allowed on this connection.
     DelegationTokenRequestNotAllowed = 64, "DELEGATION_TOKEN_REQUEST_NOT_ALLOWED";
-    /// Not allowed with this delegation token.
+    /// The client is not authorized for this delegation token.
     DelegationTokenAuthorizationFailed = 65, "DELEGATION_TOKEN_AUTHORIZATION_FAILED";
     /// The delegation token has expired.
     DelegationTokenExpired = 66, "DELEGATION_TOKEN_EXPIRED";
-    /// A kind of principal that there is not.
+    /// The principal type is not supported.
     InvalidPrincipalType = 67, "INVALID_PRINCIPAL_TYPE";
     /// The group has members.
     NonEmptyGroup = 68, "NON_EMPTY_GROUP";
@@ -181,7 +181,7 @@ errors! {
     GroupIdNotFound = 69, "GROUP_ID_NOT_FOUND";
     /// There is no such fetch session.
     FetchSessionIdNotFound = 70, "FETCH_SESSION_ID_NOT_FOUND";
-    /// Not the fetch session's next epoch.
+    /// The epoch is not the fetch session's next one.
     InvalidFetchSessionEpoch = 71, "INVALID_FETCH_SESSION_EPOCH";
     /// The leader has no listener of this name.
     ListenerNotFound = 72, "LISTENER_NOT_FOUND";
@@ -191,29 +191,29 @@ errors! {
     FencedLeaderEpoch = 74, "FENCED_LEADER_EPOCH";
     /// The client knows a newer leader epoch than this node.
     UnknownLeaderEpoch = 75, "UNKNOWN_LEADER_EPOCH";
-    /// A codec that this version of the request does not have.
+    /// This version of the request does not support the codec.
     UnsupportedCompressionType = 76, "UNSUPPORTED_COMPRESSION_TYPE";
     /// The broker has registered again.
     StaleBrokerEpoch = 77, "STALE_BROKER_EPOCH";
     /// A new leader does not know its high watermark yet.
     OffsetNotAvailable = 78, "OFFSET_NOT_AVAILABLE";
-    /// Join again with the member id of this answer.
+    /// The member must rejoin with the member id in this response.
     MemberIdRequired = 79, "MEMBER_ID_REQUIRED";
     /// The preferred replica cannot lead.
     PreferredLeaderNotAvailable = 80, "PREFERRED_LEADER_NOT_AVAILABLE";
-    /// The group has as many members as it may have.
+    /// The group has reached its maximum size.
     GroupMaxSizeReached = 81, "GROUP_MAX_SIZE_REACHED";
     /// Another member has taken over this instance id.
     FencedInstanceId = 82, "FENCED_INSTANCE_ID";
     /// No replica can lead.
     EligibleLeadersNotAvailable = 83, "ELIGIBLE_LEADERS_NOT_AVAILABLE";
-    /// The right replica leads.
+    /// No election is needed, because the right replica already leads.
     ElectionNotNeeded = 84, "ELECTION_NOT_NEEDED";
     /// The partition is not being moved.
     NoReassignmentInProgress = 85, "NO_REASSIGNMENT_IN_PROGRESS";
-    /// The group still reads the topic.
+    /// The group is still subscribed to the topic.
     GroupSubscribedToTopic = 86, "GROUP_SUBSCRIBED_TO_TOPIC";
-    /// A record that the topic does not take.
+    /// The topic rejects a record.
     InvalidRecord = 87, "INVALID_RECORD";
     /// A transaction with offsets of this group is open.
     UnstableOffsetCommit = 88, "UNSTABLE_OFFSET_COMMIT";
@@ -221,15 +221,15 @@ errors! {
     ThrottlingQuotaExceeded = 89, "THROTTLING_QUOTA_EXCEEDED";
     /// A newer producer has the same transactional id.
     ProducerFenced = 90, "PRODUCER_FENCED";
-    /// What the request names does not exist.
+    /// The requested resource does not exist.
     ResourceNotFound = 91, "RESOURCE_NOT_FOUND";
-    /// The request names the same thing twice.
+    /// The request names the same resource twice.
     DuplicateResource = 92, "DUPLICATE_RESOURCE";
     /// A credential that is not allowed.
     UnacceptableCredential = 93, "UNACCEPTABLE_CREDENTIAL";
-    /// Sender or receiver is no voter.
+    /// The sender or the receiver is not a voter.
     InconsistentVoterSet = 94, "INCONSISTENT_VOTER_SET";
-    /// Not the version that can be updated.
+    /// The update version is invalid.
     InvalidUpdateVersion = 95, "INVALID_UPDATE_VERSION";
     /// The features could not be updated.
     FeatureUpdateFailed = 96, "FEATURE_UPDATE_FAILED";
@@ -241,25 +241,25 @@ errors! {
     PositionOutOfRange = 99, "POSITION_OUT_OF_RANGE";
     /// This node has no topic with this id.
     UnknownTopicId = 100, "UNKNOWN_TOPIC_ID";
-    /// A broker with this id is there.
+    /// A broker with this id is already registered.
     DuplicateBrokerRegistration = 101, "DUPLICATE_BROKER_REGISTRATION";
     /// There is no broker with this id.
     BrokerIdNotRegistered = 102, "BROKER_ID_NOT_REGISTERED";
     /// The topic has another id.
     InconsistentTopicId = 103, "INCONSISTENT_TOPIC_ID";
-    /// Another cluster is meant.
+    /// The request is for another cluster.
     InconsistentClusterId = 104, "INCONSISTENT_CLUSTER_ID";
     /// There is no such transactional id.
     TransactionalIdNotFound = 105, "TRANSACTIONAL_ID_NOT_FOUND";
     /// The fetch session mixes topic names and ids.
     FetchSessionTopicIdError = 106, "FETCH_SESSION_TOPIC_ID_ERROR";
-    /// A replica that cannot be in sync.
+    /// The replica is not eligible to join the ISR.
     IneligibleReplica = 107, "INELIGIBLE_REPLICA";
-    /// Done, and another replica leads.
+    /// The request succeeded, and another replica now leads.
     NewLeaderElected = 108, "NEW_LEADER_ELECTED";
     /// The offset lies in remote storage.
     OffsetMovedToTieredStorage = 109, "OFFSET_MOVED_TO_TIERED_STORAGE";
-    /// The group has moved on: give up all partitions and join again.
+    /// The member's epoch is fenced. It must release all partitions and rejoin.
     FencedMemberEpoch = 110, "FENCED_MEMBER_EPOCH";
     /// Another member still has this instance id.
     UnreleasedInstanceId = 111, "UNRELEASED_INSTANCE_ID";
@@ -269,35 +269,35 @@ errors! {
     StaleMemberEpoch = 113, "STALE_MEMBER_EPOCH";
     /// Sent to a broker instead of a controller, or the other way round.
     MismatchedEndpointType = 114, "MISMATCHED_ENDPOINT_TYPE";
-    /// A kind of endpoint that there is not.
+    /// The endpoint type is not supported.
     UnsupportedEndpointType = 115, "UNSUPPORTED_ENDPOINT_TYPE";
     /// There is no such controller.
     UnknownControllerId = 116, "UNKNOWN_CONTROLLER_ID";
     /// There is no such subscription to telemetry.
     UnknownSubscriptionId = 117, "UNKNOWN_SUBSCRIPTION_ID";
-    /// More telemetry than the broker takes at a time.
+    /// The telemetry data exceeds the broker's size limit.
     TelemetryTooLarge = 118, "TELEMETRY_TOO_LARGE";
     /// The registration contradicts itself.
     InvalidRegistration = 119, "INVALID_REGISTRATION";
-    /// The transaction has to be aborted; the producer can go on.
+    /// The transaction must be aborted, after which the producer can continue.
     TransactionAbortable = 120, "TRANSACTION_ABORTABLE";
     /// The record cannot be acknowledged any more.
     InvalidRecordState = 121, "INVALID_RECORD_STATE";
     /// There is no such share session.
     ShareSessionNotFound = 122, "SHARE_SESSION_NOT_FOUND";
-    /// Not the share session's next epoch.
+    /// The epoch is not the share session's next one.
     InvalidShareSessionEpoch = 123, "INVALID_SHARE_SESSION_EPOCH";
     /// The share state has a newer epoch.
     FencedStateEpoch = 124, "FENCED_STATE_EPOCH";
     /// The voter has another key.
     InvalidVoterKey = 125, "INVALID_VOTER_KEY";
-    /// The voter is there.
+    /// The voter already exists.
     DuplicateVoter = 126, "DUPLICATE_VOTER";
     /// There is no such voter.
     VoterNotFound = 127, "VOTER_NOT_FOUND";
-    /// Not a regular expression.
+    /// The regular expression is invalid.
     InvalidRegularExpression = 128, "INVALID_REGULAR_EXPRESSION";
-    /// The client means another cluster or node: begin again with the first addresses.
+    /// The client intended another cluster or node, and must start again from its bootstrap addresses.
     RebootstrapRequired = 129, "REBOOTSTRAP_REQUIRED";
 }
 

@@ -12,22 +12,22 @@ table! {
     /// The request.
     pub struct FetchRequest<'a> {
         cluster_id: Option<&'a str> [12.., tag 0],
-        /// The follower that asks; -1 for a consumer.
+        /// The ID of the fetching follower; -1 for a consumer.
         replica_id: i32 [..=14, else -1],
         replica_state: ReplicaState [15.., tag 1],
         /// How long to wait for `min_bytes`.
         max_wait_ms: i32,
         min_bytes: i32,
-        /// Limit of the whole answer; the first batch is given in any case.
+        /// Size limit of the whole response. The first batch is returned even if it is larger.
         max_bytes: i32 [.., else i32::MAX],
-        /// 0: all committed by the leader. 1: nothing of transactions that are open or aborted.
+        /// 0: read uncommitted, everything the leader has committed. 1: read committed, which excludes open and aborted transactions.
         isolation_level: i8,
-        /// 0 begins a session, or goes without one.
+        /// The fetch session ID; 0 to create a session or to fetch without one.
         session_id: i32 [7..],
-        /// 0 begins a session, -1 ends it or goes without one.
+        /// 0 creates a session; -1 closes it or fetches without one.
         session_epoch: i32 [7.., else -1],
         topics: Vec<FetchTopic<'a>>,
-        /// What leaves the session.
+        /// Partitions to remove from the session.
         forgotten_topics_data: Vec<ForgottenTopic<'a>> [7..],
         rack_id: &'a str [11..],
     }
@@ -53,12 +53,12 @@ table! {
         fetch_offset: i64,
         /// The leader epoch of the record before `fetch_offset`; -1 if unknown.
         last_fetched_epoch: i32 [12.., else -1],
-        /// That of a follower; -1 from consumers.
+        /// The follower's log start offset; -1 for consumers.
         log_start_offset: i64 [5.., else -1],
-        /// Limit of this partition; the first batch of the answer is given in any case.
+        /// Size limit for this partition. The first batch of the response is returned even if it is larger.
         partition_max_bytes: i32,
         replica_directory_id: [u8; 16] [17.., tag 0],
-        /// That of a follower.
+        /// The follower's high watermark.
         high_watermark: i64 [18.., tag 1, else i64::MAX],
     }
 
@@ -69,14 +69,14 @@ table! {
         partitions: Vec<i32>,
     }
 
-    /// The answer.
+    /// The response.
     pub struct FetchResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled because it exceeded a quota.
         throttle_time_ms: i32,
         error_code: ErrorCode [7..],
         session_id: i32 [7..],
         responses: Vec<FetchableTopicResponse<'a>>,
-        /// The leaders that errors about leadership name.
+        /// Endpoints of the leaders that are reported with leadership errors.
         node_endpoints: Vec<NodeEndpoint<'a>> [16.., tag 0],
     }
 
@@ -94,15 +94,15 @@ table! {
         high_watermark: i64,
         last_stable_offset: i64 [.., else -1],
         log_start_offset: i64 [5.., else -1],
-        /// Where the log parts from the client's, if `last_fetched_epoch` says that it does.
+        /// Where the log diverges from the client's, if `last_fetched_epoch` shows a divergence.
         diverging_epoch: EpochEndOffset [12.., tag 0],
-        /// Told with errors about leadership.
+        /// The current leader, reported with leadership errors.
         current_leader: LeaderIdAndEpoch [12.., tag 1],
         /// For followers of the metadata log.
         snapshot_id: SnapshotId [12.., tag 2],
         /// None unless the client reads committed records only.
         aborted_transactions: Option<Vec<AbortedTransaction>>,
-        /// Where to read instead, without records here; -1 for nowhere.
+        /// The replica to read from instead, in which case no records are returned; -1 for none.
         preferred_read_replica: i32 [11.., else -1],
         records: Records<'a>,
     }
@@ -110,7 +110,7 @@ table! {
     /// The value of [`PartitionData::diverging_epoch`].
     pub struct EpochEndOffset {
         epoch: i32 [.., else -1],
-        /// Where that epoch ends; -1 if there is none.
+        /// The end offset of that epoch; -1 if there is none.
         end_offset: i64 [.., else -1],
     }
 

@@ -1,4 +1,4 @@
-//! Which node coordinates a group or a transactional id.
+//! Finds the coordinator of a group or a transactional ID.
 
 use std::borrow::Cow;
 
@@ -16,9 +16,9 @@ table! {
         coordinator_keys: Vec<&'a str> [4..],
     }
 
-    /// The answer.
+    /// The response.
     pub struct FindCoordinatorResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled because it exceeded a quota.
         throttle_time_ms: i32 [1..],
         error_code: ErrorCode [..=3],
         error_message: Option<Cow<'a, str>> [1..=3],

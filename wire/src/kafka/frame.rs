@@ -1,14 +1,14 @@
-//! The size in front of every request and answer.
+//! The size prefix of every request and response.
 
 use core::fmt;
 
-/// Bytes of the size itself.
+/// Length of the size prefix in bytes.
 pub const SIZE_BYTES: usize = 4;
 
-/// Bytes of the frame at the front of `bytes`, its size included; `None` while that is not all there.
+/// Returns the length of the frame at the start of `bytes`, including its size prefix, or `None` if the prefix is incomplete.
 ///
 /// # Errors
-/// When it is above `frame_bytes_max`. Nothing that follows can be trusted then: the connection has to be closed.
+/// Returns an error if the length exceeds `frame_bytes_max`. The rest of the stream cannot be trusted, so the connection must be closed.
 pub fn length(bytes: &[u8], frame_bytes_max: u32) -> Result<Option<usize>, FrameError> {
     let Some(&size) = bytes.first_chunk::<SIZE_BYTES>() else { return Ok(None) };
     let frame_bytes = i64::from(i32::from_be_bytes(size)) + SIZE_BYTES as i64;
@@ -18,11 +18,11 @@ pub fn length(bytes: &[u8], frame_bytes_max: u32) -> Result<Option<usize>, Frame
     Ok(Some(frame_bytes as usize))
 }
 
-/// Takes the frame at the front of `bytes` without its size, and says how many bytes it takes with it; `None` while it is
-/// not all there.
+/// Returns the frame at the start of `bytes` without its size prefix, and its length including the prefix. Returns `None` if the frame is
+/// incomplete.
 ///
 /// # Errors
-/// As [`length`].
+/// See [`length`].
 pub fn split(bytes: &[u8], frame_bytes_max: u32) -> Result<Option<(&[u8], usize)>, FrameError> {
     let length = length(bytes, frame_bytes_max)?;
     Ok(length.and_then(|length| Some((bytes.get(SIZE_BYTES..length)?, length))))
@@ -36,17 +36,17 @@ pub struct FrameError {
 }
 
 impl FrameError {
-    /// Whether this may well be the size of a request, and not what another protocol begins with.
+    /// Returns whether the prefix is plausibly a request size, as opposed to the start of another protocol.
     pub fn is_size(&self) -> bool {
         i32::from_be_bytes(self.size) > 0 && !self.is_tls() && !self.is_text()
     }
 
-    /// 0x16 0x03: a TLS client on the port for plain Kafka.
+    /// Detects a TLS client (0x16 0x03) on the plaintext Kafka port.
     const fn is_tls(&self) -> bool {
         matches!(self.size, [0x16, 0x03, ..])
     }
 
-    /// An HTTP client ("GET ") there.
+    /// Detects a text protocol such as HTTP ("GET ") on the Kafka port.
     fn is_text(&self) -> bool {
         self.size.iter().all(|&byte| byte == b' ' || byte.is_ascii_graphic())
     }

@@ -1,4 +1,4 @@
-//! What stands in front of every request.
+//! The header that precedes every request.
 
 use std::borrow::Cow;
 
@@ -8,25 +8,25 @@ use super::{Api, DecodeError};
 /// The header of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestHeader<'a> {
-    /// What is asked for.
+    /// The requested API.
     pub api: Api,
-    /// The version of the body, and of its answer. Not checked: a version of [`Api::ApiVersions`] that is not known gets an
-    /// answer ([`ApiVersionsResponse::unsupported`](super::api_versions::ApiVersionsResponse::unsupported)); after any other
-    /// the connection is closed.
+    /// The version of the request body and of its response. Not validated here: an unknown version of [`Api::ApiVersions`] gets a response
+    /// ([`ApiVersionsResponse::unsupported`](super::api_versions::ApiVersionsResponse::unsupported)); an unknown version of any other API
+    /// closes the connection.
     pub version: i16,
-    /// Chosen by the client, repeated in the answer.
+    /// Chosen by the client and echoed in the response.
     pub correlation_id: i32,
-    /// What the client calls itself; empty if it does not say.
+    /// The name the client gives itself; empty if it sends none.
     pub client_id: Cow<'a, str>,
 }
 
 impl<'a> RequestHeader<'a> {
-    /// Parts a frame, without its size, into header and body.
+    /// Splits a frame (without its size prefix) into header and body.
     ///
     /// # Errors
-    /// When the frame ends too early, or no API has this key. Kafka closes the connection then.
+    /// Returns an error if the frame is truncated or the API key is unknown. Kafka closes the connection in that case.
     pub fn split(frame: &'a [u8]) -> Result<(Self, &'a [u8]), DecodeError> {
-        // The client's name is written as before flexible versions even in them.
+        // The client ID uses the non-compact string encoding even in flexible versions.
         let mut reader = Reader::new(frame, 0, false, 0);
         let key = i16::read(&mut reader)?;
         let version = i16::read(&mut reader)?;

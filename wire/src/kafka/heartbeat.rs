@@ -1,4 +1,4 @@
-//! Says that a member of a group lives.
+//! Reports that a group member is alive.
 
 use super::ErrorCode;
 use super::codec::table;
@@ -11,13 +11,13 @@ table! {
         group_id: &'a str,
         generation_id: i32,
         member_id: &'a str,
-        /// Names a static member, who keeps its place over a restart.
+        /// Identifies a static member, which keeps its membership across restarts.
         group_instance_id: Option<&'a str> [3..],
     }
 
-    /// The answer.
+    /// The response.
     pub struct HeartbeatResponse {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled because it exceeded a quota.
         throttle_time_ms: i32 [1..],
         error_code: ErrorCode,
     }

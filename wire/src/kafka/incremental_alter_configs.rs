@@ -1,4 +1,4 @@
-//! Changes single settings of topics, brokers and groups.
+//! Changes individual settings of topics, brokers and groups.
 
 use super::alter_configs::AlterConfigsResourceResponse;
 use super::codec::table;
@@ -9,7 +9,7 @@ table! {
     /// The request.
     pub struct IncrementalAlterConfigsRequest<'a> {
         resources: Vec<AlterConfigsResource<'a>>,
-        /// Whether to check only.
+        /// Whether to validate the request without applying it.
         validate_only: bool,
     }
 
@@ -24,14 +24,14 @@ table! {
     /// An element of [`AlterConfigsResource::configs`].
     pub struct AlterableConfig<'a> {
         name: &'a str,
-        /// 0: set. 1: back to the default. 2: append to a list. 3: take from a list.
+        /// 0: set. 1: reset to the default. 2: append to a list. 3: remove from a list.
         config_operation: i8,
         value: Option<&'a str>,
     }
 
-    /// The answer.
+    /// The response.
     pub struct IncrementalAlterConfigsResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled because it exceeded a quota.
         throttle_time_ms: i32,
         responses: Vec<AlterConfigsResourceResponse<'a>>,
     }

@@ -11,14 +11,14 @@ table! {
         /// None if the producer is not transactional.
         transactional_id: Option<&'a str>,
         transaction_timeout_ms: i32,
-        /// The id that a producer goes on with; -1 for a new one.
+        /// The producer's current ID; -1 for a new producer.
         producer_id: i64 [3.., else -1],
         producer_epoch: i16 [3.., else -1],
     }
 
-    /// The answer.
+    /// The response.
     pub struct InitProducerIdResponse {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled because it exceeded a quota.
         throttle_time_ms: i32,
         error_code: ErrorCode,
         producer_id: i64 [.., else -1],

@@ -18,14 +18,14 @@ table! {
     /// An element of [`LeaveGroupRequest::members`].
     pub struct MemberIdentity<'a> {
         member_id: &'a str,
-        /// Names a static member, who keeps its place over a restart.
+        /// Identifies a static member, which keeps its membership across restarts.
         group_instance_id: Option<&'a str>,
         reason: Option<&'a str> [5..],
     }
 
-    /// The answer.
+    /// The response.
     pub struct LeaveGroupResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled because it exceeded a quota.
         throttle_time_ms: i32 [1..],
         error_code: ErrorCode,
         members: Vec<MemberResponse<'a>> [3..],
@@ -34,7 +34,7 @@ table! {
     /// An element of [`LeaveGroupResponse::members`].
     pub struct MemberResponse<'a> {
         member_id: Cow<'a, str>,
-        /// Names a static member, who keeps its place over a restart.
+        /// Identifies a static member, which keeps its membership across restarts.
         group_instance_id: Option<Cow<'a, str>>,
         error_code: ErrorCode,
     }

@@ -1,4 +1,4 @@
-//! Lists what has settings.
+//! Lists the resources that have settings.
 
 use std::borrow::Cow;
 
@@ -13,9 +13,9 @@ table! {
         resource_types: Vec<i8> [1..],
     }
 
-    /// The answer.
+    /// The response.
     pub struct ListConfigResourcesResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled because it exceeded a quota.
         throttle_time_ms: i32,
         error_code: ErrorCode,
         config_resources: Elements<ConfigResource<'a>>,

@@ -16,9 +16,9 @@ table! {
         types_filter: Vec<&'a str> [5..],
     }
 
-    /// The answer.
+    /// The response.
     pub struct ListGroupsResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled because it exceeded a quota.
         throttle_time_ms: i32 [1..],
         error_code: ErrorCode,
         groups: Elements<ListedGroup<'a>>,
@@ -27,7 +27,7 @@ table! {
     /// An element of [`ListGroupsResponse::groups`].
     pub struct ListedGroup<'a> {
         group_id: Cow<'a, str>,
-        /// `consumer` for consumers; others have groups too.
+        /// `consumer` for consumer groups; other kinds of clients use other types.
         protocol_type: Cow<'a, str>,
         /// `PreparingRebalance`, `CompletingRebalance`, `Stable`, `Empty` or `Dead`.
         group_state: Cow<'a, str> [4..],

@@ -1,4 +1,4 @@
-//! Finds offsets by time, and the first and last ones.
+//! Looks up offsets by timestamp, and the earliest and latest offsets.
 
 use std::borrow::Cow;
 
@@ -11,7 +11,7 @@ table! {
     /// The request.
     pub struct ListOffsetsRequest<'a> {
         replica_id: i32,
-        /// 0: all committed by the leader. 1: nothing of transactions that are open or aborted.
+        /// 0: read uncommitted, everything the leader has committed. 1: read committed, which excludes open and aborted transactions.
         isolation_level: i8 [2..],
         topics: Vec<ListOffsetsTopic<'a>>,
         timeout_ms: i32 [10..],
@@ -33,9 +33,9 @@ table! {
         timestamp: i64,
     }
 
-    /// The answer.
+    /// The response.
     pub struct ListOffsetsResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled because it exceeded a quota.
         throttle_time_ms: i32 [2..],
         topics: Vec<ListOffsetsTopicResponse<'a>>,
     }

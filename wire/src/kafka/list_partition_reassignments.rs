@@ -1,4 +1,4 @@
-//! The partitions that are being moved.
+//! Lists the partition reassignments in progress.
 
 use std::borrow::Cow;
 
@@ -11,7 +11,7 @@ table! {
     /// The request.
     pub struct ListPartitionReassignmentsRequest<'a> {
         timeout_ms: i32 [.., else 60_000],
-        /// None asks for all.
+        /// The topics to return; `None` requests all.
         topics: Option<Vec<ListPartitionReassignmentsTopics<'a>>>,
     }
 
@@ -21,9 +21,9 @@ table! {
         partition_indexes: Vec<i32>,
     }
 
-    /// The answer.
+    /// The response.
     pub struct ListPartitionReassignmentsResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled because it exceeded a quota.
         throttle_time_ms: i32,
         error_code: ErrorCode,
         error_message: Option<Cow<'a, str>>,

@@ -12,14 +12,14 @@ table! {
     pub struct ListTransactionsRequest<'a> {
         state_filters: Vec<&'a str>,
         producer_id_filters: Vec<i64>,
-        /// Only transactions open for as many milliseconds; negative for all.
+        /// Selects only transactions that have been open for this many milliseconds; negative for all.
         duration_filter: i64 [1.., else -1],
         transactional_id_pattern: Option<&'a str> [2..],
     }
 
-    /// The answer.
+    /// The response.
     pub struct ListTransactionsResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled because it exceeded a quota.
         throttle_time_ms: i32,
         error_code: ErrorCode,
         unknown_state_filters: Vec<Cow<'a, str>>,
@@ -28,7 +28,7 @@ table! {
 
     /// An element of [`ListTransactionsResponse::transaction_states`].
     pub struct TransactionState<'a> {
-        /// None if the producer is not transactional.
+        /// The transactional ID.
         transactional_id: Cow<'a, str>,
         producer_id: i64,
         transaction_state: Cow<'a, str>,

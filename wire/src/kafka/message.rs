@@ -1,52 +1,52 @@
-//! Requests and answers as whole frames: header and body.
+//! Encodes and decodes requests and responses as whole frames: header and body.
 
 use super::codec::{ELEMENTS_MAX, Field, Reader, Writer};
 use super::{Api, DecodeError, Encoded, RepairedTexts, RequestHeader};
 
 /// The body of a request.
 pub trait Request<'a>: Sized {
-    /// What it is a request of.
+    /// The API that this request belongs to.
     const API: Api;
 
-    /// Reads what follows the header; bytes behind the last field are ignored, as by Kafka.
+    /// Decodes the body that follows the header. Like Kafka, ignores bytes after the last field.
     ///
     /// # Errors
-    /// When these are no such request, or it has more elements than one may have. Nothing is allocated beyond a small
-    /// multiple of what arrived.
+    /// Returns an error if the bytes are not a valid request or it has too many elements. Allocation is bounded by a small multiple of the
+    /// input size.
     fn decode(body: &'a [u8], version: i16) -> Result<Self, DecodeError>;
 
-    /// The same, but texts that are not UTF-8 are read as Kafka reads them, and kept in `repaired`.
+    /// Like `decode`, but decodes invalid UTF-8 strings lossily, as Kafka does, and stores them in `repaired`.
     ///
     /// # Errors
-    /// As [`Request::decode`], but for [`DecodeError::Text`].
+    /// As [`Request::decode`], except for [`DecodeError::Text`].
     fn decode_repaired(
         body: &'a [u8],
         version: i16,
         repaired: &'a RepairedTexts,
     ) -> Result<Self, DecodeError>;
 
-    /// The request as a client sends it. What `version` does not have is left out.
+    /// Encodes the request as a client sends it. Fields that `version` does not have are omitted.
     ///
     /// # Panics
-    /// When the API has no such version.
+    /// Panics if the API has no such version.
     fn encode(&self, correlation_id: i32, client_id: &str, version: i16) -> Encoded;
 }
 
-/// The body of an answer.
+/// The body of a response.
 pub trait Response<'a>: Sized {
-    /// What it is an answer of.
+    /// The API that this response belongs to.
     const API: Api;
 
-    /// Reads what follows a frame's size, with the number of the request that it answers.
+    /// Decodes a frame without its size prefix. Returns the correlation ID and the response.
     ///
     /// # Errors
-    /// When this is no such answer.
+    /// Returns an error if the bytes are not a valid response.
     fn decode(frame: &'a [u8], version: i16) -> Result<(i32, Self), DecodeError>;
 
-    /// The answer to a request of `version`. What that does not have is left out.
+    /// Encodes the response to a request of `version`. Fields that the version does not have are omitted.
     ///
     /// # Panics
-    /// When the API has no such version.
+    /// Panics if the API has no such version.
     fn encode(&self, correlation_id: i32, version: i16) -> Encoded;
 }
 
@@ -122,7 +122,7 @@ fn begin_response(api: Api, correlation_id: i32, version: i16) -> Writer {
     writer
 }
 
-/// Whether the header of an answer ends with tagged fields. That of ApiVersions never does: who reads it does not know yet
+/// Returns whether the response header ends with tagged fields. The ApiVersions header never does, because the client does not yet know
 /// which version the broker chose.
 fn has_tagged_header(api: Api, version: i16) -> bool {
     api.is_flexible(version) && api != Api::ApiVersions

@@ -1,8 +1,8 @@
-//! The Kafka protocol: a file an API with the table of its messages, and what they share.
+//! The Kafka protocol: one file per API with the table of its messages, and the code they share.
 //!
-//! A listener takes a frame with [`frame::split`], its header with [`RequestHeader::split`], the body with
-//! [`Request::decode`], which borrows from the frame, and answers with [`Response::encode`]. Record batches are never
-//! copied on the way out: [`Records::Apart`].
+//! A listener splits off a frame with [`frame::split`] and its header with [`RequestHeader::split`], decodes the body with
+//! [`Request::decode`], which borrows from the frame, and responds with [`Response::encode`]. Record batches are never copied on the way
+//! out: see [`Records::Apart`].
 
 mod api;
 mod codec;

@@ -14,7 +14,7 @@ table! {
         /// -1 if the group has no members, or for a tool.
         generation_id_or_member_epoch: i32 [.., else -1],
         member_id: &'a str,
-        /// Names a static member, who keeps its place over a restart.
+        /// Identifies a static member, which keeps its membership across restarts.
         group_instance_id: Option<&'a str> [7..],
         /// -1 for the broker's default.
         retention_time_ms: i64 [..=4, else -1],
@@ -34,13 +34,13 @@ table! {
         committed_offset: i64,
         /// The leader epoch of the last record that was read; -1 if unknown.
         committed_leader_epoch: i32 [6.., else -1],
-        /// A text of the client's own.
+        /// An arbitrary string supplied by the client.
         committed_metadata: Option<&'a str>,
     }
 
-    /// The answer.
+    /// The response.
     pub struct OffsetCommitResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled because it exceeded a quota.
         throttle_time_ms: i32 [3..],
         topics: Vec<OffsetCommitResponseTopic<'a>>,
     }

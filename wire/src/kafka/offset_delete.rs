@@ -1,4 +1,4 @@
-//! Forgets committed offsets of a consumer group.
+//! Deletes committed offsets of a consumer group.
 
 use std::borrow::Cow;
 
@@ -25,10 +25,10 @@ table! {
         partition_index: i32,
     }
 
-    /// The answer.
+    /// The response.
     pub struct OffsetDeleteResponse<'a> {
         error_code: ErrorCode,
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled because it exceeded a quota.
         throttle_time_ms: i32,
         topics: Vec<OffsetDeleteResponseTopic<'a>>,
     }

@@ -11,7 +11,7 @@ table! {
     /// The request.
     pub struct OffsetFetchRequest<'a> {
         group_id: &'a str [..=7],
-        /// None asks for all.
+        /// The topics to return; `None` requests all.
         topics: Option<Vec<OffsetFetchRequestTopic<'a>>> [..=7, null 2..=7],
         groups: Vec<OffsetFetchRequestGroup<'a>> [8..],
         /// Whether to refuse while a transaction with offsets of the group is open.
@@ -29,7 +29,7 @@ table! {
         group_id: &'a str,
         member_id: Option<&'a str> [9..],
         member_epoch: i32 [9.., else -1],
-        /// None asks for all.
+        /// The topics to return; `None` requests all.
         topics: Option<Vec<OffsetFetchRequestTopics<'a>>>,
     }
 
@@ -39,9 +39,9 @@ table! {
         partition_indexes: Vec<i32>,
     }
 
-    /// The answer.
+    /// The response.
     pub struct OffsetFetchResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled because it exceeded a quota.
         throttle_time_ms: i32 [3..],
         topics: Vec<OffsetFetchResponseTopic<'a>> [..=7],
         error_code: ErrorCode [2..=7],

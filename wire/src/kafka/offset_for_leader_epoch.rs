@@ -1,4 +1,4 @@
-//! Where a leader epoch ends: whether a log was cut behind a consumer's position.
+//! Returns the end offset of a leader epoch, so that a consumer can detect log truncation.
 
 use std::borrow::Cow;
 
@@ -10,7 +10,7 @@ table! {
 
     /// The request.
     pub struct OffsetForLeaderEpochRequest<'a> {
-        /// The follower that asks; -1 for a consumer, -2 for a tool.
+        /// The ID of the requesting follower; -1 for a consumer, -2 for a tool.
         replica_id: i32 [3.., else -2],
         topics: Vec<OffsetForLeaderTopic<'a>>,
     }
@@ -26,13 +26,13 @@ table! {
         partition: i32,
         /// The leader epoch that the client knows; -1 if none.
         current_leader_epoch: i32 [.., else -1],
-        /// The epoch whose end is asked for.
+        /// The epoch whose end offset is requested.
         leader_epoch: i32,
     }
 
-    /// The answer.
+    /// The response.
     pub struct OffsetForLeaderEpochResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled because it exceeded a quota.
         throttle_time_ms: i32,
         topics: Vec<OffsetForLeaderTopicResult<'a>>,
     }
@@ -47,9 +47,9 @@ table! {
     pub struct EpochEndOffset {
         error_code: ErrorCode,
         partition: i32,
-        /// The largest epoch up to the one that was asked for; -1 if there is none.
+        /// The largest epoch that does not exceed the requested one; -1 if there is none.
         leader_epoch: i32 [.., else -1],
-        /// Where that epoch ends; -1 if there is none.
+        /// The end offset of that epoch; -1 if there is none.
         end_offset: i64 [.., else -1],
     }
 }

@@ -13,7 +13,7 @@ table! {
     pub struct ProduceRequest<'a> {
         /// None if the producer is not transactional.
         transactional_id: Option<&'a str>,
-        /// 0: no answer is sent. 1: the leader has the batches. -1: so have all replicas in sync.
+        /// 0: no response is sent. 1: respond once the leader has the batches. -1: respond once all in-sync replicas have them.
         acks: i16,
         timeout_ms: i32,
         topic_data: Vec<TopicProduceData<'a>>,
@@ -32,12 +32,12 @@ table! {
         records: Records<'a>,
     }
 
-    /// The answer.
+    /// The response.
     pub struct ProduceResponse<'a> {
         responses: Vec<TopicProduceResponse<'a>>,
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled because it exceeded a quota.
         throttle_time_ms: i32,
-        /// The leaders that errors about leadership name.
+        /// Endpoints of the leaders that are reported with leadership errors.
         node_endpoints: Vec<NodeEndpoint<'a>> [10.., tag 0],
     }
 
@@ -53,19 +53,19 @@ table! {
         index: i32,
         error_code: ErrorCode,
         base_offset: i64,
-        /// -1 if the batch keeps the time of its producer.
+        /// -1 if the batch keeps the producer's timestamps.
         log_append_time_ms: i64 [.., else -1],
         log_start_offset: i64 [5.., else -1],
-        /// The records for which the batch was refused.
+        /// The records that caused the batch to be rejected.
         record_errors: Vec<BatchIndexAndErrorMessage<'a>> [8..],
         error_message: Option<Cow<'a, str>> [8..],
-        /// Told with errors about leadership.
+        /// The current leader, reported with leadership errors.
         current_leader: LeaderIdAndEpoch [10.., tag 0],
     }
 
     /// An element of [`PartitionProduceResponse::record_errors`].
     pub struct BatchIndexAndErrorMessage<'a> {
-        /// Place of the record in its batch.
+        /// Index of the record in its batch.
         batch_index: i32,
         batch_index_error_message: Option<Cow<'a, str>>,
     }

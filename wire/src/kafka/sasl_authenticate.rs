@@ -13,7 +13,7 @@ table! {
         auth_bytes: &'a [u8],
     }
 
-    /// The answer.
+    /// The response.
     pub struct SaslAuthenticateResponse<'a> {
         error_code: ErrorCode,
         error_message: Option<Cow<'a, str>>,

@@ -13,7 +13,7 @@ table! {
         mechanism: &'a str,
     }
 
-    /// The answer.
+    /// The response.
     pub struct SaslHandshakeResponse<'a> {
         error_code: ErrorCode,
         mechanisms: Vec<Cow<'a, str>>,

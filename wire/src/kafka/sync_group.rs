@@ -1,4 +1,4 @@
-//! Gives members their assignments, which the group's leader has made.
+//! Distributes the assignments computed by the group leader to the members.
 
 use std::borrow::Cow;
 
@@ -13,12 +13,12 @@ table! {
         group_id: &'a str,
         generation_id: i32,
         member_id: &'a str,
-        /// Names a static member, who keeps its place over a restart.
+        /// Identifies a static member, which keeps its membership across restarts.
         group_instance_id: Option<&'a str> [3..],
-        /// `consumer` for consumers; others have groups too.
+        /// `consumer` for consumer groups; other kinds of clients use other types.
         protocol_type: Option<&'a str> [5..],
         protocol_name: Option<&'a str> [5..],
-        /// From the leader only.
+        /// Sent only by the leader.
         assignments: Vec<SyncGroupRequestAssignment<'a>>,
     }
 
@@ -28,12 +28,12 @@ table! {
         assignment: &'a [u8],
     }
 
-    /// The answer.
+    /// The response.
     pub struct SyncGroupResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled because it exceeded a quota.
         throttle_time_ms: i32 [1..],
         error_code: ErrorCode,
-        /// `consumer` for consumers; others have groups too.
+        /// `consumer` for consumer groups; other kinds of clients use other types.
         protocol_type: Option<Cow<'a, str>> [5..],
         protocol_name: Option<Cow<'a, str>> [5..],
         assignment: &'a [u8],

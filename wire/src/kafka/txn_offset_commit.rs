@@ -10,14 +10,14 @@ table! {
 
     /// The request.
     pub struct TxnOffsetCommitRequest<'a> {
-        /// None if the producer is not transactional.
+        /// The producer's transactional ID.
         transactional_id: &'a str,
         group_id: &'a str,
         producer_id: i64,
         producer_epoch: i16,
         generation_id: i32 [3.., else -1],
         member_id: &'a str [3..],
-        /// Names a static member, who keeps its place over a restart.
+        /// Identifies a static member, which keeps its membership across restarts.
         group_instance_id: Option<&'a str> [3..],
         topics: Vec<TxnOffsetCommitRequestTopic<'a>>,
     }
@@ -35,13 +35,13 @@ table! {
         committed_offset: i64,
         /// The leader epoch of the last record that was read; -1 if unknown.
         committed_leader_epoch: i32 [2.., else -1],
-        /// A text of the client's own.
+        /// An arbitrary string supplied by the client.
         committed_metadata: Option<&'a str>,
     }
 
-    /// The answer.
+    /// The response.
     pub struct TxnOffsetCommitResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled because it exceeded a quota.
         throttle_time_ms: i32,
         topics: Vec<TxnOffsetCommitResponseTopic<'a>>,
     }

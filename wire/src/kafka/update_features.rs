@@ -12,7 +12,7 @@ table! {
     pub struct UpdateFeaturesRequest<'a> {
         timeout_ms: i32 [.., else 60_000],
         feature_updates: Vec<FeatureUpdateKey<'a>>,
-        /// Whether to check only.
+        /// Whether to validate the request without applying it.
         validate_only: bool [1..],
     }
 
@@ -25,9 +25,9 @@ table! {
         upgrade_type: i8 [1.., else 1],
     }
 
-    /// The answer.
+    /// The response.
     pub struct UpdateFeaturesResponse<'a> {
-        /// How long the client has to be silent, because it is above a quota.
+        /// How long the client is throttled because it exceeded a quota.
         throttle_time_ms: i32,
         error_code: ErrorCode,
         error_message: Option<Cow<'a, str>>,

@@ -29,7 +29,7 @@ table! {
         partition_indexes: Vec<i32>,
     }
 
-    /// The answer.
+    /// The response.
     pub struct WriteTxnMarkersResponse<'a> {
         markers: Vec<WritableTxnMarkerResult<'a>>,
     }

@@ -1,84 +1,84 @@
-//! What nodes a cluster has, how its copies stand, and what is wrong.
+//! Messages that describe a cluster's nodes, the status of its replicas, and its problems.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::messages::bodies;
 use crate::ids::{LeaderEpoch, NodeId, PartitionIndex, TopicId};
 
-/// In [`PartitionReplicas::leader`] and [`ClusterDescription::controller`]: there is none now, as far as the node knows that answers.
+/// Value of [`PartitionReplicas::leader`] and [`ClusterDescription::controller`] when the responding node knows of none.
 pub const NO_NODE: NodeId = NodeId(u32::MAX);
 
 bodies! {
-    /// Answer to [`Api::DescribeCluster`](super::frame::Api::DescribeCluster), whose request has no body.
+    /// Response to [`Api::DescribeCluster`](super::frame::Api::DescribeCluster), whose request has no body.
     pub struct ClusterDescription {
-        /// Names the cluster for ever.
+        /// The cluster's permanent ID.
         pub cluster_id: [u8; 16],
-        /// The node that answers.
+        /// The responding node.
         pub node: NodeId,
-        /// The node that decides on topics; [`NO_NODE`] if there is none.
+        /// The controller, which manages topics; [`NO_NODE`] if there is none.
         pub controller: NodeId,
-        /// All nodes by number, the one that answers too.
+        /// All nodes, including the responding one, ordered by ID.
         pub nodes: Vec<NodeDescription>,
-        /// What is wrong between them, a sentence each.
+        /// Problems between the nodes, one sentence each.
         pub problems: Vec<String>,
     }
-    /// A node, as the one that answers sees it.
+    /// A node as seen by the responding node.
     pub struct NodeDescription {
-        /// Which.
+        /// The node's ID.
         pub node: NodeId,
-        /// Where other nodes find it; empty for the one that answers.
+        /// The address at which other nodes reach it; empty for the responding node.
         pub address: String,
-        /// Its software version; empty before it was ever heard.
+        /// Its software version; empty until the first contact.
         pub broker_version: String,
-        /// Its shards; 0 before it was ever heard.
+        /// Its number of shards; 0 until the first contact.
         pub shards: u16,
-        /// Whether it can be talked to.
+        /// Whether the node is reachable.
         pub reachable: bool,
-        /// Where Kafka clients are told to connect to it; empty where that is not known, or not the same for all.
+        /// The address advertised to Kafka clients; empty if it is unknown or not the same for all clients.
         pub kafka_address: String,
     }
 
-    /// Answer to [`Api::Drivers`](super::frame::Api::Drivers), whose request has no body.
+    /// Response to [`Api::Drivers`](super::frame::Api::Drivers), whose request has no body.
     pub struct DriversResponse {
-        /// By number: the node that answers, and those that have told it.
+        /// The responding node and the nodes that have reported their driver to it, ordered by ID.
         pub nodes: Vec<NodeDriver>,
     }
-    /// What carries out the IO of a node.
+    /// The IO driver of a node.
     pub struct NodeDriver {
-        /// Which node.
+        /// The node's ID.
         pub node: NodeId,
         /// `uring` or `epoll`.
         pub driver: String,
-        /// Why it is not io_uring, and what would allow that; empty where it is.
+        /// Why io_uring is not used and how to enable it; empty if it is used.
         pub reason: String,
     }
 
-    /// Answer to [`Api::DescribeReplicas`](super::frame::Api::DescribeReplicas), whose request is a
+    /// Response to [`Api::DescribeReplicas`](super::frame::Api::DescribeReplicas), whose request is a
     /// [`DescribeTopicRequest`](super::messages::DescribeTopicRequest).
     pub struct TopicReplicas {
         /// The topic.
         pub id: TopicId,
-        /// By index.
+        /// The partitions, ordered by index.
         pub partitions: Vec<PartitionReplicas>,
     }
     /// The replicas of a partition, as its leader sees them.
     pub struct PartitionReplicas {
-        /// Which partition.
+        /// The partition's index.
         pub index: PartitionIndex,
         /// The node that leads it; [`NO_NODE`] if none is known.
         pub leader: NodeId,
         /// The leader's epoch; -1 if there is none.
         pub leader_epoch: LeaderEpoch,
-        /// The nodes that are to have it.
+        /// The replicas assigned to the partition.
         pub replicas: Vec<ReplicaStatus>,
     }
-    /// One replica.
+    /// The status of one replica.
     pub struct ReplicaStatus {
-        /// Its node.
+        /// The node that hosts the replica.
         pub node: NodeId,
-        /// Whether it keeps up with the leader. Not where nobody could be asked.
+        /// Whether the replica keeps up with the leader. False if no node could be queried.
         pub in_sync: bool,
-        /// Records that it lacks on stable storage; -1 where that is not known.
+        /// Number of records missing from the replica's stable storage; -1 if unknown.
         pub lag: i64,
     }
 }

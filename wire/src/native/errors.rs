@@ -1,24 +1,23 @@
-//! Error codes that travel in answers, grouped by who has to act.
+//! Error codes sent in responses, grouped by who has to act on them.
 
 use core::fmt;
 
-/// How the message begins where somebody may not do what he asks for. Released clients know no code of its own for that, so it comes as
-/// [`ErrorCode::Unsupported`].
+/// Message prefix of an authorization failure. Released clients have no dedicated code for it, so it is sent as [`ErrorCode::Unsupported`].
 pub const NOT_PERMITTED: &str = "not permitted: ";
 
-/// What an answer says went wrong. The number is the wire form and never changes its meaning.
+/// The error reported in a response. The number is the wire encoding and never changes its meaning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(u16)]
 pub enum ErrorCode {
-    /// Nothing went wrong.
+    /// No error.
     None = 0,
 
-    // The request itself: sending it again unchanged fails again.
+    // Errors in the request: retrying it unchanged fails again.
     /// The frame or its body cannot be parsed.
     MalformedRequest = 1,
     /// No common protocol version, or an API that this version does not have.
     UnsupportedVersion = 2,
-    /// The API is known and refused: not in this version.
+    /// The API is known but not supported in this version.
     Unsupported = 3,
     /// A value is outside what is allowed; the message names it.
     InvalidRequest = 4,
@@ -28,11 +27,11 @@ pub enum ErrorCode {
     InvalidConfig = 6,
     /// A partition count or replication factor that is not allowed.
     InvalidPartitions = 7,
-    /// A topic of that name exists.
+    /// A topic with that name already exists.
     TopicExists = 8,
     /// No such topic or partition.
     UnknownTopicOrPartition = 9,
-    /// The offset lies below the log start or above the end.
+    /// The offset is below the log start or beyond the log end.
     OffsetOutOfRange = 10,
     /// A batch that breaks the rules of its format.
     InvalidBatch = 11,
@@ -44,14 +43,14 @@ pub enum ErrorCode {
     OutOfOrderSequence = 14,
     /// A newer incarnation of this producer exists.
     ProducerFenced = 15,
-    /// Nothing is known of this producer on this partition and its sequence does not begin at 0.
+    /// The partition has no state for this producer, and its sequence does not start at 0.
     UnknownProducer = 16,
-    /// A duplicate of a batch older than the ones remembered; it was stored, its offset is no longer known.
+    /// A duplicate of a batch older than those tracked. It was stored, but its offset is no longer known.
     DuplicateSequence = 17,
     /// A timestamp outside the allowed window.
     InvalidTimestamp = 18,
 
-    // Our state: the same request may succeed later or elsewhere.
+    // Errors of broker state: the same request may succeed later or on another node.
     /// This shard or node does not lead the partition; refresh the metadata.
     NotLeader = 32,
     /// The client knows a newer leader epoch than this node.
@@ -60,11 +59,11 @@ pub enum ErrorCode {
     FencedLeaderEpoch = 34,
     /// The node is stopping.
     ShuttingDown = 35,
-    /// The answer did not come within the request's time limit; a produce may or may not have been stored.
+    /// The request timed out; produced records may or may not have been stored.
     TimedOut = 36,
-    /// The shard's memory or log budget, or the descriptors of its process, are used up; back off.
+    /// The shard's memory or log budget, or the process's file descriptors, are exhausted; back off.
     OverBudget = 37,
-    /// The disk has no room for more records; reads and deletes work.
+    /// The disk has no space for more records; reads and deletes still work.
     DiskFull = 38,
     /// The partition was found damaged and is read-only until it is repaired.
     PartitionDamaged = 39,
@@ -81,7 +80,7 @@ pub enum Blame {
     Caller,
     /// Send it again, after a back-off and with fresh metadata.
     Retry,
-    /// The broker cannot go on.
+    /// The broker cannot continue.
     Broker,
 }
 
@@ -119,17 +118,17 @@ impl ErrorCode {
         Self::Internal,
     ];
 
-    /// The wire form.
+    /// Returns the wire encoding.
     pub const fn number(self) -> u16 {
         self as u16
     }
 
-    /// The code behind a wire number; a number from a newer broker is `None`.
+    /// Returns the code for a wire number, or `None` for an unknown number from a newer broker.
     pub fn from_number(number: u16) -> Option<Self> {
         Self::ALL.iter().copied().find(|code| code.number() == number)
     }
 
-    /// Who has to act.
+    /// Returns who has to act on this error.
     pub const fn blame(self) -> Blame {
         match self {
             Self::NotLeader
@@ -139,8 +138,8 @@ impl ErrorCode {
             | Self::TimedOut
             | Self::OverBudget
             | Self::DiskFull => Blame::Retry,
-            // A topic that was just created may not be known everywhere yet, but the native protocol answers a
-            // creation only when every shard knows it, so an unknown topic is the caller's.
+            // The native protocol acknowledges a topic's creation only once every shard knows the topic, so an unknown topic is the
+            // caller's error and not a propagation delay.
             Self::StorageFailed | Self::Internal | Self::PartitionDamaged => Blame::Broker,
             _ => Blame::Caller,
         }

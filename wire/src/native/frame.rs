@@ -1,13 +1,13 @@
-//! The 24-byte header in front of every native request and answer, and the way from bytes to a checked body and back.
+//! The 24-byte header of every native request and response, and the encoding and validated decoding of bodies.
 //!
-//! | at | field | |
+//! | offset | field | |
 //! |---|---|---|
 //! | 0 | magic `u16` | `0x4d52`, "RM" |
 //! | 2 | api `u16` | [`Api`] |
-//! | 4 | flags `u8` | bit 0: an answer; the others are 0 |
+//! | 4 | flags `u8` | bit 0: set in a response; the others are 0 |
 //! | 5 | reserved `u8` | 0 |
-//! | 6 | error `u16` | [`ErrorCode`] of an answer; 0 in a request |
-//! | 8 | correlation `u32` | chosen by the client, repeated in the answer |
+//! | 6 | error `u16` | [`ErrorCode`] of a response; 0 in a request |
+//! | 8 | correlation `u32` | chosen by the client, echoed in the response |
 //! | 12 | body_length `u32` | bytes of the rkyv-archived body that follows the header |
 //! | 16 | payload_length `u32` | bytes of record batches that follow the body |
 //! | 20 | crc `u32` | CRC-32C over bytes 0..20 and the body; batches in the payload carry their own |
@@ -26,19 +26,19 @@ use rkyv::{Archive, Deserialize, Serialize};
 use super::errors::ErrorCode;
 use super::messages::ErrorBody;
 
-/// Bytes of a frame's header.
+/// Size of a frame header in bytes.
 pub const HEADER_BYTES: usize = 24;
 
 /// The protocol version that this code speaks.
 pub const PROTOCOL_VERSION: u8 = 1;
 
-/// Largest body. Far above what a request needs: it leaves room for the metadata of a million partitions.
+/// Maximum body size. Far more than a request needs, so that the metadata of a million partitions fits.
 pub const BODY_BYTES_MAX: u32 = 16 * 1024 * 1024;
 
-/// Largest frame, header included, unless configured: one largest batch of 16 MiB and its surroundings.
+/// Default maximum frame size, including the header: one batch of the maximum 16 MiB plus overhead.
 pub const FRAME_BYTES_MAX_DEFAULT: u32 = 16 * 1024 * 1024 + 64 * 1024;
 
-/// What every frame begins with: no other protocol that clients speak begins so.
+/// The first bytes of every frame. No other client protocol starts with them.
 pub const FIRST_BYTES: [u8; 2] = MAGIC.to_le_bytes();
 
 const MAGIC: u16 = 0x4d52;
@@ -48,7 +48,7 @@ const CRC_AT: usize = 20;
 const _: () = assert!(CRC_AT + 4 == HEADER_BYTES);
 const _: () = assert!(BODY_BYTES_MAX < FRAME_BYTES_MAX_DEFAULT);
 
-/// What a request asks for.
+/// The type of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(u16)]
 pub enum Api {
@@ -76,71 +76,71 @@ pub enum Api {
     Fetch = 10,
     /// Finds offsets by time.
     ListOffsets = 11,
-    /// What the shards of a node hold and have done.
+    /// Returns the memory use and counters of a node's shards.
     Stats = 12,
-    /// How long produce requests spend in each of their stages.
+    /// Returns the latency of each stage of produce requests.
     Stages = 13,
     /// Joins a consumer group, or its next generation.
     JoinGroup = 14,
-    /// Gets what a member of a group is to read.
+    /// Returns a group member's assignment.
     SyncGroup = 15,
-    /// Tells that a member of a group lives.
+    /// Reports that a group member is alive.
     GroupHeartbeat = 16,
     /// Removes members of a group.
     LeaveGroup = 17,
-    /// Keeps how far a group is.
+    /// Commits a group's offsets.
     CommitOffsets = 18,
-    /// How far a group is.
+    /// Returns a group's committed offsets.
     CommittedOffsets = 19,
-    /// Forgets how far a group is in some partitions.
+    /// Deletes a group's committed offsets for some partitions.
     DeleteOffsets = 20,
     /// Lists groups.
     ListGroups = 21,
     /// Describes a group with its members.
     DescribeGroup = 22,
-    /// Forgets a group without members.
+    /// Deletes a group that has no members.
     DeleteGroup = 23,
-    /// The nodes of the cluster, and what is wrong between them.
+    /// Describes the nodes of the cluster and any problems between them.
     DescribeCluster = 24,
-    /// How the replicas of a topic stand.
+    /// Returns the status of a topic's replicas.
     DescribeReplicas = 25,
-    /// Creates a topic with as many replicas as it says, be it one.
+    /// Creates a topic with exactly the given replication factor, even if that is 1.
     CreateTopicWithReplicas = 26,
-    /// Topics, who leads their partitions, and where clients reach those nodes.
+    /// Returns topics, their partition leaders, and the client addresses of those nodes.
     Leaders = 27,
-    /// Appends batches to partitions that the node leads; it refuses those of others instead of sending them on.
+    /// Appends batches to partitions that the node leads. Batches for other partitions are rejected instead of forwarded.
     ProduceToLeader = 28,
-    /// What carries out the IO of each node of the cluster.
+    /// Returns the IO driver of each node in the cluster.
     Drivers = 29,
-    /// Says what becomes of a user.
+    /// Creates, changes or deletes a user.
     AlterUser = 30,
     /// Lists users.
     ListUsers = 31,
-    /// A message of a login.
+    /// Carries one message of an authentication exchange.
     Login = 32,
-    /// Changes permissions.
+    /// Changes ACLs.
     AlterAcls = 33,
-    /// Lists permissions.
+    /// Lists ACLs.
     ListAcls = 34,
-    /// Says for whom the gateway of the node itself asks.
+    /// Names the caller on whose behalf the node's own gateway sends requests.
     Vouch = 35,
-    /// Asks whether a password is the right one.
+    /// Verifies a user's password.
     CheckPassword = 36,
-    /// What topics take on the disks of a node.
+    /// Returns the disk usage of topics on a node.
     TopicSizes = 37,
     /// Changes quotas of a user, a client or an address.
     AlterQuota = 38,
     /// Lists quotas.
     ListQuotas = 39,
-    /// Tells where partitions are, and what moves.
+    /// Returns the placement of partitions and the moves in progress.
     Layout = 40,
     /// Moves partitions.
     Reassign = 41,
     /// Takes a node out of the cluster.
     Decommission = 42,
-    /// Goes on without disks that are lost, or tells what that would cost.
+    /// Continues without lost disks, or reports what data that would lose.
     Recover = 43,
-    /// Takes a transactional id over.
+    /// Takes over a transactional ID.
     InitTransactions = 44,
     /// Appends a batch to a transaction.
     ProduceInTransaction = 45,
@@ -148,11 +148,11 @@ pub enum Api {
     CommitInTransaction = 46,
     /// Commits or aborts a transaction.
     EndTransaction = 47,
-    /// Aborts the transaction of somebody else.
+    /// Aborts another producer's transaction.
     AbortTransaction = 48,
-    /// Tells of transactional ids.
+    /// Lists transactional IDs.
     ListTransactions = 49,
-    /// Which partitions take most of the work of their shards, and for which keys.
+    /// Returns the partitions that cause most of their shard's load, and their most frequent keys.
     HotPartitions = 50,
 }
 
@@ -212,12 +212,12 @@ impl Api {
         Self::HotPartitions,
     ];
 
-    /// The wire form.
+    /// Returns the wire encoding.
     pub const fn number(self) -> u16 {
         self as u16
     }
 
-    /// The API behind a wire number; `None` for one of a newer version.
+    /// Returns the API for a wire number, or `None` for an API of a newer version.
     pub fn from_number(number: u16) -> Option<Self> {
         Self::ALL.get(usize::from(number)).copied()
     }
@@ -286,16 +286,16 @@ impl fmt::Display for Api {
     }
 }
 
-/// What a frame's first 24 bytes say.
+/// The decoded 24-byte header of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FrameHeader {
-    /// [`Api`] number, kept raw so that a request of a newer version can still be answered with an error.
+    /// The [`Api`] number, kept raw so that a request from a newer version can still get an error response.
     pub api: u16,
-    /// Whether this is an answer.
+    /// Whether the frame is a response.
     pub answer: bool,
-    /// [`ErrorCode`] number of an answer; its body is an [`ErrorBody`] unless this is 0.
+    /// The [`ErrorCode`] number of a response. If it is not 0, the body is an [`ErrorBody`].
     pub error: u16,
-    /// Chosen by the client, repeated in the answer.
+    /// Chosen by the client and echoed in the response.
     pub correlation: u32,
     /// Bytes of the body.
     pub body_length: u32,
@@ -304,13 +304,13 @@ pub struct FrameHeader {
 }
 
 impl FrameHeader {
-    /// Reads the header at the front of `bytes`; `None` when fewer than [`HEADER_BYTES`] are there.
+    /// Parses the header at the start of `bytes`. Returns `None` if fewer than [`HEADER_BYTES`] are available.
     ///
-    /// Its checksum covers the body too and is not verified here: until [`split`] or [`FrameHeader::verify`] has seen the
-    /// body, the lengths are only good for deciding how much to receive.
+    /// The checksum also covers the body, so it is not verified here. Until [`split`] or [`FrameHeader::verify`] has checked it, use the
+    /// lengths only to decide how much to receive.
     ///
     /// # Errors
-    /// [`FrameError::BadMagic`] or [`FrameError::UnknownFlags`]: the peer does not speak this protocol.
+    /// [`FrameError::BadMagic`] or [`FrameError::UnknownFlags`] if the peer does not speak this protocol.
     pub fn parse(bytes: &[u8]) -> Result<Option<Self>, FrameError> {
         let Some(header) = bytes.first_chunk::<HEADER_BYTES>() else {
             return Ok(None);
@@ -333,12 +333,12 @@ impl FrameHeader {
         }))
     }
 
-    /// Bytes of the whole frame: header, body and payload.
+    /// Returns the size of the whole frame: header, body and payload.
     pub const fn frame_bytes(&self) -> u64 {
         HEADER_BYTES as u64 + self.body_length as u64 + self.payload_length as u64
     }
 
-    /// Refuses a frame above `frame_bytes_max` or with a body above [`BODY_BYTES_MAX`], before room is made for it.
+    /// Rejects a frame larger than `frame_bytes_max` or a body larger than [`BODY_BYTES_MAX`], before memory is allocated for it.
     ///
     /// # Errors
     /// [`FrameError::TooLarge`].
@@ -352,14 +352,14 @@ impl FrameHeader {
         Ok(())
     }
 
-    /// Checks the checksum of header and body; `bytes` begins with the header and holds at least the whole body.
-    /// For those who receive a large payload elsewhere; [`split`] does it for whole frames.
+    /// Verifies the checksum of header and body. `bytes` must start with the header and contain the whole body. For callers that receive a
+    /// large payload into a separate buffer; [`split`] verifies whole frames.
     ///
     /// # Errors
     /// [`FrameError::BadCrc`].
     ///
     /// # Panics
-    /// When `bytes` is shorter than header and body.
+    /// Panics if `bytes` is shorter than the header and body.
     pub fn verify(&self, bytes: &[u8]) -> Result<(), FrameError> {
         let body = &bytes[HEADER_BYTES..HEADER_BYTES + self.body_length as usize];
         let (stored, computed) = (u32_at(bytes, CRC_AT), checksum(&bytes[..CRC_AT], body));
@@ -378,7 +378,7 @@ pub struct Frame<'a> {
     pub payload: &'a [u8],
 }
 
-/// What can stand in a frame's body: every struct of [`messages`](super::messages).
+/// A type that can be the body of a frame: any struct in [`messages`](super::messages).
 pub trait Body:
     Sized
     + Archive<
@@ -396,11 +396,11 @@ impl<T> Body for T where
 {
 }
 
-/// Takes the frame at the front of `bytes` and says how many bytes it is long; `None` when more bytes are needed.
+/// Returns the frame at the start of `bytes` and its length, or `None` if more bytes are needed.
 ///
 /// # Errors
-/// When the peer does not speak the protocol, the frame is above `frame_bytes_max`, or its checksum is wrong.
-/// Nothing that follows can be trusted then: the connection has to be closed.
+/// Returns an error if the peer does not speak the protocol, the frame exceeds `frame_bytes_max`, or its checksum is wrong. The rest of the
+/// stream cannot be trusted, so the connection must be closed.
 pub fn split(bytes: &[u8], frame_bytes_max: u32) -> Result<Option<(Frame<'_>, usize)>, FrameError> {
     let Some(header) = FrameHeader::parse(bytes)? else {
         return Ok(None);
@@ -416,30 +416,29 @@ pub fn split(bytes: &[u8], frame_bytes_max: u32) -> Result<Option<(Frame<'_>, us
     Ok(Some((Frame { header, body, payload }, frame_bytes)))
 }
 
-/// The body in place, after checking that every length, pointer and string in it is valid.
+/// Returns the body in place, after validating every length, pointer and string in it.
 ///
 /// # Errors
-/// [`FrameError::Malformed`] when it is not an archived `T`.
+/// [`FrameError::Malformed`] if the body is not an archived `T`.
 pub fn access<T: Body>(body: &[u8]) -> Result<&T::Archived, FrameError> {
     rkyv::access::<T::Archived, Failure>(body).map_err(|Failure| FrameError::Malformed)
 }
 
-/// The body as an owned value.
+/// Deserializes the body into an owned value.
 ///
 /// # Errors
-/// [`FrameError::Malformed`] when it is not an archived `T`.
+/// [`FrameError::Malformed`] if the body is not an archived `T`.
 pub fn decode<T: Body>(body: &[u8]) -> Result<T, FrameError> {
     let archived = access::<T>(body)?;
     rkyv::deserialize::<T, Failure>(archived).map_err(|Failure| FrameError::Malformed)
 }
 
-/// Header and body in one buffer; `payload_length` bytes of batches have to be sent behind it.
+/// Encodes header and body into one buffer. The caller must send `payload_length` bytes of batches after it.
 ///
-/// `error` is 0 in requests and in answers that succeeded. A body above [`BODY_BYTES_MAX`] is encoded all the same and
-/// refused by the receiver.
+/// `error` is 0 in requests and successful responses. A body larger than [`BODY_BYTES_MAX`] is still encoded; the receiver rejects it.
 ///
 /// # Panics
-/// When the body does not fit 32-bit lengths, far above anything that is ever encoded.
+/// Panics if the body does not fit 32-bit lengths, which is far beyond any real body.
 pub fn encode<T: Body>(
     api: u16,
     answer: bool,
@@ -466,38 +465,38 @@ pub fn encode<T: Body>(
     Bytes::from(frame)
 }
 
-/// The answer to a request that failed as a whole.
+/// Encodes the response to a request that failed as a whole.
 pub fn encode_error(api: u16, correlation: u32, error: ErrorCode, message: impl Into<String>) -> Bytes {
     encode(api, true, error.number(), correlation, &ErrorBody { message: message.into() }, 0)
 }
 
-/// Why bytes are not a frame, or a body is not what its API says. The peer is to blame.
+/// The reason a frame is invalid or its body does not match its API. The peer is at fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameError {
     /// The first two bytes are not those of this protocol.
     BadMagic {
-        /// What stands there.
+        /// The value found instead.
         found: u16,
     },
-    /// Bits are set that this version gives no meaning to.
+    /// Bits are set that this version does not define.
     UnknownFlags {
         /// The flags.
         flags: u8,
         /// The reserved byte.
         reserved: u8,
     },
-    /// Header or body arrived changed.
+    /// The header or body was corrupted in transit.
     BadCrc {
-        /// What the header says.
+        /// The checksum in the header.
         stored: u32,
-        /// What the bytes give.
+        /// The checksum computed from the bytes.
         computed: u32,
     },
     /// The frame or its body is larger than what is accepted.
     TooLarge {
-        /// Bytes it has.
+        /// The size in bytes.
         bytes: u64,
-        /// Bytes it may have.
+        /// The limit in bytes.
         max: u32,
     },
     /// The body is not an archive of the expected type.
@@ -505,7 +504,7 @@ pub enum FrameError {
 }
 
 impl FrameError {
-    /// The code to answer with, before closing the connection.
+    /// Returns the error code to respond with before closing the connection.
     pub const fn code(&self) -> ErrorCode {
         match self {
             Self::TooLarge { .. } => ErrorCode::MessageTooLarge,
@@ -526,7 +525,7 @@ impl fmt::Display for FrameError {
                 write!(out, "flags {flags:#04x} {reserved:#04x} are of a newer protocol version")
             }
             Self::BadCrc { stored, computed } => {
-                write!(out, "checksum is {computed:#010x} instead of {stored:#010x}: changed on the way")
+                write!(out, "checksum is {computed:#010x} instead of {stored:#010x}: corrupted in transit")
             }
             Self::TooLarge { bytes, max } => write!(out, "{bytes} bytes, above the limit of {max}"),
             Self::Malformed => out.write_str("body cannot be parsed"),
@@ -536,7 +535,7 @@ impl fmt::Display for FrameError {
 
 impl std::error::Error for FrameError {}
 
-/// Room for the header and the body of a usual request, so that it is encoded with one allocation.
+/// Initial capacity, large enough to encode the header and body of a typical request with one allocation.
 const FRAME_CAPACITY: usize = 256;
 
 fn checksum(header: &[u8], body: &[u8]) -> u32 {

@@ -1,7 +1,7 @@
-//! Bodies about consumer groups: the same groups that Kafka's clients take part in, in their own terms.
+//! Native message bodies for consumer groups. These are the same groups that Kafka clients join.
 //!
-//! What went wrong stands in the bodies, as [`GroupErrorCode`]: members act on it. A frame's error says that the request
-//! itself was none.
+//! Group errors are reported in the body as a [`GroupErrorCode`], which members act on. An error in the frame header means that the request
+//! itself was invalid.
 
 use core::fmt;
 
@@ -11,201 +11,201 @@ use super::messages::bodies;
 use crate::ids::{LeaderEpoch, Offset, PartitionIndex, TimestampMs};
 
 bodies! {
-    /// Who speaks for a group.
+    /// Identifies the sender of a group request.
     pub struct GroupCaller {
         /// The group.
         pub group: String,
-        /// The id that the coordinator gave the member; empty for who is none.
+        /// The member ID assigned by the coordinator; empty for a non-member.
         pub member: String,
-        /// The id that a static member keeps over restarts.
+        /// The ID that a static member keeps across restarts.
         pub instance: Option<String>,
-        /// The generation that the member knows of; -1 for who is none.
+        /// The generation known to the member; -1 for a non-member.
         pub generation: i32,
     }
 
-    /// Joins a group, or its next generation: [`JoinGroupResponse`], when that begins.
+    /// Joins a group or its next generation. The [`JoinGroupResponse`] is sent when that generation begins.
     pub struct JoinGroupRequest {
         /// The group.
         pub group: String,
         /// The member's id; empty if it has none yet.
         pub member: String,
-        /// The id that a static member keeps over restarts.
+        /// The ID that a static member keeps across restarts.
         pub instance: Option<String>,
-        /// What the client calls itself.
+        /// The client's name.
         pub client: String,
-        /// What kind of group, such as `consumer`.
+        /// The type of group, such as `consumer`.
         pub protocol_type: String,
-        /// Ways to assign that the member knows, preferred ones first.
+        /// The assignment protocols that the member supports, in order of preference.
         pub protocols: Vec<GroupProtocol>,
-        /// After so much silence it counts as gone.
+        /// The member is removed if it is silent for this long.
         pub session_timeout_ms: u32,
-        /// So long it may take to join again.
+        /// How long the member may take to rejoin during a rebalance.
         pub rebalance_timeout_ms: u32,
-        /// Why it joins, for people.
+        /// A human-readable reason for joining.
         pub reason: Option<String>,
     }
-    /// A way to assign.
+    /// An assignment protocol.
     pub struct GroupProtocol {
         /// Its name, such as `range`.
         pub name: String,
-        /// What the member tells the leader under it.
+        /// The member's metadata for this protocol, which is passed to the leader.
         pub metadata: Vec<u8>,
     }
-    /// Answer to [`JoinGroupRequest`].
+    /// Response to [`JoinGroupRequest`].
     pub struct JoinGroupResponse {
         /// [`GroupErrorCode`] number.
         pub error: u16,
-        /// The generation that begins.
+        /// The new generation.
         pub generation: i32,
-        /// The protocol that all members know.
+        /// The selected protocol, which all members support.
         pub protocol: Option<String>,
-        /// Who assigns.
+        /// The member ID of the leader, which computes the assignment.
         pub leader: String,
-        /// Who has asked. With [`GroupErrorCode::MemberIdRequired`] the id to join with.
+        /// The requester's member ID. With [`GroupErrorCode::MemberIdRequired`], the ID to join with.
         pub member: String,
-        /// The member leads, and the assignment stands as it is.
+        /// Whether the member is the leader but must keep the existing assignment.
         pub skip_assignment: bool,
-        /// For the leader: everybody.
+        /// All members; sent only to the leader.
         pub members: Vec<JoinedGroupMember>,
     }
     /// A member, as the leader sees it.
     pub struct JoinedGroupMember {
         /// Its id.
         pub member: String,
-        /// The id that it keeps over restarts.
+        /// Its static instance ID, which it keeps across restarts.
         pub instance: Option<String>,
-        /// What it tells under the protocol chosen.
+        /// Its metadata for the selected protocol.
         pub metadata: Vec<u8>,
     }
 
-    /// Asks for an assignment: [`SyncGroupResponse`], when that is durable.
+    /// Requests the member's assignment. The [`SyncGroupResponse`] is sent once the assignment is durable.
     pub struct SyncGroupRequest {
-        /// Who.
+        /// The sender.
         pub from: GroupCaller,
-        /// From the leader: one for each member.
+        /// One assignment per member; sent only by the leader.
         pub assignments: Vec<GroupAssignment>,
     }
-    /// What a member gets.
+    /// The assignment of one member.
     pub struct GroupAssignment {
-        /// Who.
+        /// The member's ID.
         pub member: String,
-        /// What, in the form of the protocol.
+        /// The assignment, encoded as the protocol defines.
         pub assignment: Vec<u8>,
     }
-    /// Answer to [`SyncGroupRequest`].
+    /// Response to [`SyncGroupRequest`].
     pub struct SyncGroupResponse {
         /// [`GroupErrorCode`] number.
         pub error: u16,
-        /// What the member gets.
+        /// The member's assignment.
         pub assignment: Vec<u8>,
     }
 
-    /// Tells that a member lives: [`GroupResponse`].
+    /// Reports that a member is alive. The response is a [`GroupResponse`].
     pub struct GroupHeartbeatRequest {
-        /// Who.
+        /// The sender.
         pub from: GroupCaller,
     }
-    /// An answer that says no more than whether it was done.
+    /// A response that carries only an error code.
     pub struct GroupResponse {
         /// [`GroupErrorCode`] number.
         pub error: u16,
     }
 
-    /// Members go: [`GroupResults`], one for each.
+    /// Removes members from a group. The response is [`GroupResults`], with one result per member.
     pub struct LeaveGroupRequest {
         /// The group.
         pub group: String,
-        /// Who.
+        /// The members to remove.
         pub members: Vec<LeavingGroupMember>,
     }
-    /// A member that goes.
+    /// A member to remove.
     pub struct LeavingGroupMember {
-        /// Its id; empty where the instance says it all.
+        /// Its member ID; empty if the instance ID identifies it.
         pub member: String,
-        /// The id that it keeps over restarts.
+        /// Its static instance ID, which it keeps across restarts.
         pub instance: Option<String>,
     }
-    /// An answer in parts.
+    /// A response with one result for each part of the request.
     pub struct GroupResults {
         /// [`GroupErrorCode`] number; the rest is empty unless 0.
         pub error: u16,
-        /// The same for each part of the request, in its order.
+        /// The error code for each part of the request, in request order.
         pub results: Vec<u16>,
     }
 
-    /// Keeps offsets: [`GroupResults`], one for each, when they are durable.
+    /// Commits offsets. Once they are durable, the response is [`GroupResults`], with one result per offset.
     pub struct CommitOffsetsRequest {
-        /// Who.
+        /// The sender.
         pub from: GroupCaller,
-        /// Which.
+        /// The offsets to commit.
         pub offsets: Vec<GroupOffset>,
     }
-    /// How far a group is in one partition.
+    /// A group's committed offset in one partition.
     pub struct GroupOffset {
         /// The topic.
         pub topic: String,
         /// The partition.
         pub partition: PartitionIndex,
-        /// The next record to be read; -1 where nothing was committed.
+        /// The offset of the next record to read; -1 if none was committed.
         pub offset: Offset,
         /// The epoch of the last record read; -1 if unknown.
         pub leader_epoch: LeaderEpoch,
-        /// What the client said with it.
+        /// The client's metadata for the commit.
         pub metadata: String,
-        /// When it was committed; the broker's time, whatever a request says.
+        /// The commit time by the broker's clock. A value in a request is ignored.
         pub committed_at: TimestampMs,
     }
-    /// Asks for committed offsets: [`CommittedOffsetsResponse`].
+    /// Requests committed offsets. The response is a [`CommittedOffsetsResponse`].
     pub struct CommittedOffsetsRequest {
         /// The group.
         pub group: String,
-        /// Which ones; `None` asks for all.
+        /// The partitions to return; `None` requests all.
         pub partitions: Option<Vec<GroupPartition>>,
     }
-    /// A partition by the name of its topic.
+    /// A partition identified by topic name and index.
     pub struct GroupPartition {
         /// The topic.
         pub topic: String,
         /// The partition.
         pub partition: PartitionIndex,
     }
-    /// Answer to [`CommittedOffsetsRequest`].
+    /// Response to [`CommittedOffsetsRequest`].
     pub struct CommittedOffsetsResponse {
         /// [`GroupErrorCode`] number.
         pub error: u16,
         /// In the order of the request, or by topic and partition.
         pub offsets: Vec<GroupOffset>,
     }
-    /// Forgets committed offsets: [`GroupResults`], one for each.
+    /// Deletes committed offsets. The response is [`GroupResults`], with one result per partition.
     pub struct DeleteOffsetsRequest {
         /// The group.
         pub group: String,
-        /// Which.
+        /// The partitions whose offsets to delete.
         pub partitions: Vec<GroupPartition>,
     }
 
     /// Lists groups: [`ListGroupsResponse`].
     pub struct ListGroupsRequest {
-        /// Only those whose names begin so.
+        /// Lists only groups whose names start with this prefix.
         pub prefix: String,
     }
-    /// Answer to [`ListGroupsRequest`].
+    /// Response to [`ListGroupsRequest`].
     pub struct ListGroupsResponse {
         /// [`GroupErrorCode`] number.
         pub error: u16,
-        /// By name.
+        /// The groups, ordered by name.
         pub groups: Vec<GroupListing>,
     }
     /// A group in a list.
     pub struct GroupListing {
         /// Its name.
         pub group: String,
-        /// `Empty`, `PreparingRebalance`, `CompletingRebalance` or `Stable`; where the coordinator assigns, `Assigning` and
-        /// `Reconciling` instead of the middle ones. As in Kafka.
+        /// The state, named as in Kafka: `Empty`, `PreparingRebalance`, `CompletingRebalance` or `Stable`. Groups with coordinator-side
+        /// assignment use `Assigning` and `Reconciling` instead of the middle two.
         pub state: String,
-        /// What kind of group; none where only offsets were ever committed.
+        /// The type of group; `None` if it was only ever used to commit offsets.
         pub protocol_type: Option<String>,
-        /// How many members.
+        /// The number of members.
         pub members: u32,
     }
 
@@ -214,78 +214,78 @@ bodies! {
         /// The group.
         pub group: String,
     }
-    /// Answer to [`DescribeGroupRequest`].
+    /// Response to [`DescribeGroupRequest`].
     pub struct DescribeGroupResponse {
         /// [`GroupErrorCode`] number; the rest is empty unless 0.
         pub error: u16,
         /// As in [`GroupListing`].
         pub state: String,
-        /// Since when.
+        /// When the group entered this state.
         pub since: TimestampMs,
         /// Its generation.
         pub generation: i32,
-        /// What kind of group.
+        /// The type of group.
         pub protocol_type: Option<String>,
-        /// The protocol chosen.
+        /// The selected protocol.
         pub protocol: Option<String>,
-        /// Who assigns.
+        /// The member ID of the leader, which computes the assignment.
         pub leader: Option<String>,
-        /// Its members, by id.
+        /// Its members, ordered by ID.
         pub members: Vec<GroupMemberDescription>,
-        /// Newcomers that were given an id and have not joined with it yet.
+        /// The number of pending members, which were given an ID but have not yet joined with it.
         pub newcomers: u32,
-        /// Its last rebalances, oldest first.
+        /// Its most recent rebalances, oldest first.
         pub rebalances: Vec<GroupRebalance>,
     }
     /// A member.
     pub struct GroupMemberDescription {
         /// Its id.
         pub member: String,
-        /// The id that it keeps over restarts.
+        /// Its static instance ID, which it keeps across restarts.
         pub instance: Option<String>,
-        /// What the client calls itself.
+        /// The client's name.
         pub client: String,
-        /// From where it speaks; empty where that is unknown.
+        /// The client's host; empty if unknown.
         pub host: String,
-        /// After so much silence it counts as gone.
+        /// The member is removed if it is silent for this long.
         pub session_timeout_ms: u32,
-        /// So long it may take to join again.
+        /// How long the member may take to rejoin during a rebalance.
         pub rebalance_timeout_ms: u32,
-        /// How far it is: `to_join`, `joined`, `to_sync`, `synced` or `assigned`; where the coordinator assigns, `to_release` while it
-        /// is to give partitions back, and `awaits_release` while others are.
+        /// The member's rebalance step: `to_join`, `joined`, `to_sync`, `synced` or `assigned`. With coordinator-side assignment,
+        /// `to_release` while it must release partitions and `awaits_release` while other members must.
         pub step: String,
-        /// Since when nothing was heard of it, in milliseconds.
+        /// Milliseconds since the last contact with the member.
         pub silent_ms: u64,
-        /// What it tells under the protocol chosen.
+        /// Its metadata for the selected protocol.
         pub metadata: Vec<u8>,
-        /// What it has been assigned.
+        /// Its assignment.
         pub assignment: Vec<u8>,
     }
-    /// A rebalance of the past.
+    /// A past rebalance.
     pub struct GroupRebalance {
         /// When it began.
         pub at: TimestampMs,
-        /// When everybody had an assignment; `None` if it has not come to that.
+        /// When every member had an assignment; `None` if that has not happened.
         pub ended: Option<TimestampMs>,
-        /// Who began it,
+        /// The member that triggered it.
         pub member: String,
-        /// and how: a clause that follows its name.
+        /// How the member triggered it, as a clause to print after the member's name.
         pub cause: String,
-        /// What the member gave as its reason.
+        /// The reason that the member gave.
         pub reason: Option<String>,
     }
 
-    /// Forgets a group without members, and its offsets: [`GroupResponse`].
+    /// Deletes a group that has no members, along with its offsets. The response is a [`GroupResponse`].
     pub struct DeleteGroupRequest {
         /// The group.
         pub group: String,
     }
 }
 
-/// Declares the codes once: number, name on the wire of people and scripts, and meaning.
+/// Declares each code with its number, its stable name and its description.
 macro_rules! codes {
     ($($(#[$doc:meta])* $code:ident = $number:literal, $name:literal, $meaning:literal;)*) => {
-        /// What went wrong with a group. The numbers are those of Kafka's protocol.
+        /// An error of a group request. The numbers match Kafka's protocol.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
         #[repr(u16)]
         #[non_exhaustive]
@@ -302,7 +302,7 @@ macro_rules! codes {
                 match self { $(Self::$code => $name,)* }
             }
 
-            /// What it means and what to do, for people.
+            /// Returns a human-readable description, including what to do.
             pub const fn meaning(self) -> &'static str {
                 match self { $(Self::$code => $meaning,)* }
             }
@@ -313,36 +313,36 @@ macro_rules! codes {
 codes! {
     /// No such topic or partition.
     UnknownPartition = 3, "unknown_partition", "there is no such topic or partition";
-    /// What goes with a committed offset is too long.
+    /// The metadata of a committed offset is too long.
     MetadataTooLarge = 12, "metadata_too_large", "the metadata of a committed offset is too long";
     /// The coordinator is reading its log.
     Loading = 14, "loading", "the group's coordinator is still reading its log; try again";
     /// Nothing can be made durable at the moment.
-    Unavailable = 15, "unavailable", "the group's coordinator takes nothing at the moment; see `ringmain cluster health`, and try again";
+    Unavailable = 15, "unavailable", "the group's coordinator is not accepting writes at the moment; see `ringmain cluster health`, and try again";
     /// Another node or shard coordinates the group.
     NotCoordinator = 16, "not_coordinator", "no node that coordinates the group can be reached; see `ringmain cluster health`";
-    /// The member speaks of a generation that is over.
-    StaleGeneration = 22, "stale_generation", "the group has gone on to another generation; join again";
+    /// The member's generation is stale.
+    StaleGeneration = 22, "stale_generation", "the group has moved to a new generation; join again";
     /// No protocol is common to all members.
     InconsistentProtocol = 23, "inconsistent_protocol", "the group's members have no protocol in common with this one";
-    /// A group has a name.
+    /// The group name is empty or too long.
     InvalidName = 24, "invalid_name", "a group has a name of 1 to 32767 bytes";
     /// The group has no such member.
     UnknownMember = 25, "unknown_member", "the group has no such member, or has members and takes offsets only from them";
     /// The session timeout is out of bounds.
     InvalidSessionTimeout = 26, "invalid_session_timeout", "the session timeout is out of the broker's bounds";
-    /// Members are to join again.
+    /// The group is rebalancing; members must rejoin.
     Rebalancing = 27, "rebalancing", "the group is rebalancing; join again";
-    /// The request, or the group with it, is larger than one entry of the log.
+    /// The request, or the resulting group, does not fit in one log entry.
     TooLarge = 28, "too_large", "the group would not fit into one entry of its log; ask for less, or use several groups";
     /// The group has members.
     NotEmpty = 68, "not_empty", "the group has members; stop its consumers first";
     /// There is no such group.
     UnknownGroup = 69, "unknown_group", "there is no such group";
-    /// Join again with the id in the answer.
-    MemberIdRequired = 79, "member_id_required", "join again with the id in the answer";
+    /// Join again with the member ID in the response.
+    MemberIdRequired = 79, "member_id_required", "join again with the member id in the response";
     /// No more members, groups or offsets fit.
-    Full = 81, "full", "the group's coordinator has no room for more members, groups or offsets";
+    Full = 81, "full", "the group's coordinator has no capacity for more members, groups or offsets";
     /// Another member has taken over the instance id.
     FencedInstance = 82, "fenced_instance", "another member has taken over this instance id";
     /// A member still reads the topic.
@@ -350,12 +350,12 @@ codes! {
 }
 
 impl GroupErrorCode {
-    /// The wire form; 0 stands for success.
+    /// Returns the wire encoding; 0 means success.
     pub const fn number(self) -> u16 {
         self as u16
     }
 
-    /// The code behind a wire number; `None` for success and for a number from a newer broker.
+    /// Returns the code for a wire number, or `None` for success or an unknown number from a newer broker.
     pub fn from_number(number: u16) -> Option<Self> {
         Self::ALL.iter().copied().find(|code| code.number() == number)
     }

@@ -1,4 +1,4 @@
-//! Which partitions take most of the work of their shards, and for which keys.
+//! Messages that report the partitions causing most of their shard's load, and their most frequent keys.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -8,63 +8,63 @@ use crate::ids::{NodeId, PartitionIndex, ShardId};
 bodies! {
     /// Request of [`Api::HotPartitions`](super::frame::Api::HotPartitions).
     pub struct HotRequest {
-        /// Other nodes are not asked.
+        /// Whether to report only this node, without querying the others.
         pub this_node_only: bool,
     }
-    /// Its answer.
+    /// The response to a `HotRequest`.
     pub struct HotResponse {
-        /// Those that have answered, by node and number.
+        /// The shards that responded, ordered by node and shard number.
         pub shards: Vec<ShardHeat>,
-        /// Nodes of which a shard has not answered in time, or that run a release which cannot tell.
+        /// Nodes with a shard that did not respond in time, or whose release does not support the request.
         pub unheard: Vec<NodeId>,
     }
-    /// What one shard has been written in the last seconds.
+    /// The write load of one shard over the last few seconds.
     pub struct ShardHeat {
         /// Its node.
         pub node: NodeId,
-        /// Its number there.
+        /// Its shard number on that node.
         pub shard: ShardId,
-        /// The partitions that it leads and that take a tenth of its writing at least, and hot ones that it sends on to their leaders; as far
-        /// as the client may see their topics.
+        /// The partitions it leads that account for at least a tenth of its writes, and hot partitions that it forwards to their leaders.
+        /// Includes only topics that the client may see.
         pub partitions: Vec<BusyPartition>,
     }
-    /// One of them.
+    /// A partition with a large fraction of its shard's write load.
     pub struct BusyPartition {
         /// Name of its topic.
         pub topic: String,
-        /// Its number there.
+        /// Its index in the topic.
         pub index: PartitionIndex,
         /// How many partitions the topic has.
         pub partitions: u32,
-        /// Records a second.
+        /// Records per second.
         pub records_per_second: u64,
-        /// Batches a second.
+        /// Batches per second.
         pub batches_per_second: u64,
-        /// Bytes of batches a second, as compressed.
+        /// Bytes of batches per second, after compression.
         pub bytes_per_second: u64,
-        /// Its part of all that its shard writes, in thousandths.
+        /// Its fraction of the shard's writes, in thousandths.
         pub share: u16,
-        /// None where its shard keeps up with it.
+        /// The overload status; `None` if the shard keeps up with the partition.
         pub heat: Option<Heat>,
-        /// The keys with most of its load, the first one first. None for a client that may not read the topic.
+        /// The keys that cause most of its load, heaviest first. `None` if the client may not read the topic.
         pub keys: Option<Vec<FrequentKey>>,
     }
-    /// A partition gets more than its shard can take.
+    /// Describes a partition that receives more than its shard can handle.
     pub struct Heat {
-        /// What does not keep up: `processor`, `disk` or `copies`; `forwarding` at a node that does not lead the partition.
+        /// The bottleneck: `processor`, `disk` or `copies` (replication); `forwarding` on a node that does not lead the partition.
         pub limit: String,
-        /// Since when, in milliseconds before now.
+        /// How long the overload has lasted, in milliseconds.
         pub for_ms: u64,
-        /// Whether its producers are made to wait, so that other partitions need not.
+        /// Whether its producers are throttled to protect other partitions.
         pub is_pushed_back: bool,
     }
-    /// A key of many records, found by sampling.
+    /// A frequent record key, found by sampling.
     pub struct FrequentKey {
-        /// Its first bytes; none stands for records without a key.
+        /// The first bytes of the key; `None` for records without a key.
         pub head: Option<Vec<u8>>,
-        /// How many bytes it has.
+        /// The full length of the key in bytes.
         pub length: u32,
-        /// Its part of the partition's load, by bytes and batches, in thousandths.
+        /// Its fraction of the partition's load, weighted by bytes and batches, in thousandths.
         pub share: u16,
     }
 }

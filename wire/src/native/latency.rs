@@ -1,20 +1,20 @@
-//! What the buckets of stages say: percentiles, of several shards together, or of a span of time.
+//! Computes percentiles from stage latency histograms, and combines histograms across shards or over a time span.
 
 use std::collections::BTreeMap;
 
 use super::messages::{LatencyBucket, StageLatency, StagesResponse};
 
 impl StageLatency {
-    /// How often this stage was gone through.
+    /// Returns the number of samples.
     pub fn count(&self) -> u64 {
         self.buckets.iter().map(|bucket| bucket.count).sum()
     }
 
-    /// The latency, in nanoseconds, that `part` of every `of` stayed within: 99 of 100 is the 99th percentile. It is told
-    /// up to an eighth too long, never too short. `None` where nothing was counted.
+    /// Returns the latency in nanoseconds at the quantile `part` / `of`: 99 of 100 is the 99th percentile. The result may be up to an
+    /// eighth too high but is never too low. Returns `None` if there are no samples.
     ///
     /// # Panics
-    /// When `of` is 0.
+    /// Panics if `of` is 0.
     pub fn percentile_ns(&self, part: u32, of: u32) -> Option<u64> {
         let within = (u128::from(self.count()) * u128::from(part)).div_ceil(u128::from(of));
         let mut seen = 0;
@@ -25,7 +25,7 @@ impl StageLatency {
         self.buckets.iter().find(reaches).map(|bucket| bucket.upto_ns.min(self.longest_ns))
     }
 
-    /// Counts what `other` has counted too.
+    /// Adds the samples of `other`.
     pub fn add(&mut self, other: &Self) {
         self.longest_ns = self.longest_ns.max(other.longest_ns);
         let mut counts = self.counts();
@@ -35,7 +35,7 @@ impl StageLatency {
         self.buckets = buckets(counts);
     }
 
-    /// What was counted since `earlier`, an answer of the same start of the same node.
+    /// Returns the samples recorded since `earlier`, which must come from the same run of the same node.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {
         let mut counts = self.counts();
@@ -43,7 +43,7 @@ impl StageLatency {
             counts.entry(bucket.upto_ns).and_modify(|count| *count = count.saturating_sub(bucket.count));
         }
         let buckets = buckets(counts);
-        // A longest that was there before says nothing about this span: only the bucket of the longest in it is known.
+        // An unchanged maximum says nothing about this span, so use the upper bound of the span's highest bucket.
         let upto_ns = buckets.last().map_or(0, |bucket| bucket.upto_ns);
         let longest_ns = if self.longest_ns > earlier.longest_ns { self.longest_ns } else { upto_ns };
         Self { stage: self.stage.clone(), longest_ns: longest_ns.min(self.longest_ns), buckets }
@@ -55,7 +55,7 @@ impl StageLatency {
 }
 
 impl StagesResponse {
-    /// The stages of all shards together, in their order.
+    /// Returns the stages, in order, each summed over all shards.
     pub fn of_all_shards(&self) -> Vec<StageLatency> {
         let mut all: Vec<StageLatency> = Vec::new();
         for stage in self.shards.iter().flat_map(|shard| &shard.stages) {

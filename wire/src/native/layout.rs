@@ -1,4 +1,4 @@
-//! Where partitions are, and what changes that: moves, and nodes that leave.
+//! Messages about partition placement and the operations that change it: moves and decommissioning.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -7,28 +7,29 @@ use super::messages::bodies;
 use crate::ids::{NodeId, Offset, PartitionIndex, TimestampMs};
 
 bodies! {
-    /// Request of [`Api::Reassign`](super::frame::Api::Reassign), whose answer has no body. All of it is done, or nothing.
+    /// Request of [`Api::Reassign`](super::frame::Api::Reassign), whose response has no body. It is applied atomically.
     pub struct ReassignRequest {
-        /// What is to move.
+        /// The partitions to move.
         pub moves: Vec<PartitionMove>,
-        /// Bytes a second that each node may send, and receive, for moves until all are over; 0 for any number, none to leave that as it is.
+        /// Bytes per second that each node may send, and receive, for moves until all have finished. 0 means unlimited; `None` leaves it
+        /// unchanged.
         pub throttle: Option<u64>,
     }
-    /// Where a partition is to be.
+    /// The target placement of a partition.
     pub struct PartitionMove {
         /// Its topic.
         pub topic: String,
-        /// Which partition.
+        /// The partition's index.
         pub index: PartitionIndex,
-        /// The one to lead first; none takes back the move that is under way, if there is one.
+        /// The target nodes, preferred leader first. `None` cancels the move in progress, if any.
         pub nodes: Option<Vec<NodeId>>,
     }
 
-    /// Request of [`Api::Decommission`](super::frame::Api::Decommission), whose answer has no body.
+    /// Request of [`Api::Decommission`](super::frame::Api::Decommission), whose response has no body.
     pub struct DecommissionRequest {
         /// The node.
         pub node: NodeId,
-        /// It stays after all, with what it still has.
+        /// Cancels the decommissioning: the node stays and keeps the replicas it still has.
         pub stays: bool,
         /// As in [`ReassignRequest`].
         pub throttle: Option<u64>,
@@ -36,95 +37,95 @@ bodies! {
 
     /// Request of [`Api::Layout`](super::frame::Api::Layout).
     pub struct LayoutRequest {
-        /// Whether [`LayoutResponse::topics`] is wanted.
+        /// Whether to fill in [`LayoutResponse::topics`].
         pub with_topics: bool,
     }
-    /// Answer to it.
+    /// The response to a `LayoutRequest`.
     pub struct LayoutResponse {
-        /// The members of the cluster, by number.
+        /// The members of the cluster, ordered by ID.
         pub nodes: Vec<NodeLayout>,
-        /// Nodes that have left it.
+        /// Nodes that have left the cluster.
         pub former_nodes: Vec<NodeId>,
-        /// Partitions that are on their way.
+        /// Partition moves in progress.
         pub moves: Vec<MoveProgress>,
-        /// Partitions that the cluster is going to move by itself, behind those.
+        /// The number of further moves that the cluster will start automatically.
         pub moves_planned: u64,
-        /// The lowest ceiling that any node has for moves, in bytes a second.
+        /// The lowest move throttle of any node, in bytes per second.
         pub throttle: Option<u64>,
-        /// By how many bytes a second what is left to be moved has shrunk lately; none before that is known.
+        /// The recent rate at which the data left to move has shrunk, in bytes per second; `None` until it is known.
         pub gain: Option<i64>,
-        /// What is under way and what it waits for, a sentence each.
+        /// The operations in progress and what they are waiting for, one sentence each.
         pub under_way: Vec<String>,
-        /// When the cluster has gone on without lost disks, oldest first.
+        /// The times the cluster continued without lost disks, oldest first.
         pub recoveries: Vec<Recovery>,
-        /// All topics, if they were asked for.
+        /// All topics, if requested.
         pub topics: Vec<TopicLayout>,
     }
     /// A member of the cluster.
     pub struct NodeLayout {
-        /// Which.
+        /// The node's ID.
         pub node: NodeId,
         /// Its rack.
         pub rack: Option<String>,
-        /// Whether it votes on the metadata, or is about to.
+        /// Whether it is, or is about to become, a voter for the metadata log.
         pub votes: bool,
         /// Whether it is being decommissioned.
         pub is_leaving: bool,
-        /// When it joined; none of those that founded the cluster.
+        /// When it joined; `None` for a founding member.
         pub joined: Option<TimestampMs>,
     }
-    /// A partition on its way.
+    /// The progress of a partition move.
     pub struct MoveProgress {
         /// Its topic.
         pub topic: String,
-        /// Which partition.
+        /// The partition's index.
         pub index: PartitionIndex,
-        /// Where it was.
+        /// The source nodes.
         pub from: Vec<NodeId>,
-        /// Where it is to be.
+        /// The target nodes.
         pub to: Vec<NodeId>,
-        /// Bytes that the new copies lack, roughly; none while no leader has told.
+        /// Approximate bytes that the new replicas still lack; `None` until a leader has reported it.
         pub bytes_left: Option<u64>,
-        /// Nodes without which it does not get on: they are gone, or their disks are full.
+        /// Nodes that block the move because they are down or their disks are full.
         pub waits_for: Vec<NodeId>,
     }
-    /// Where the partitions of a topic are.
+    /// The placement of a topic's partitions.
     pub struct TopicLayout {
         /// Its name.
         pub name: String,
-        /// By index: the nodes that have it or are to, the one to lead first.
+        /// For each partition by index, the nodes that host it or will host it, preferred leader first.
         pub partitions: Vec<Vec<NodeId>>,
     }
-    /// A cluster has gone on without lost disks.
+    /// A recovery in which the cluster continued without lost disks.
     pub struct Recovery {
-        /// The node with which it did.
+        /// The node from which the cluster recovered.
         pub node: NodeId,
-        /// When.
+        /// The time of the recovery.
         pub at: TimestampMs,
     }
 
     /// Request of [`Api::Recover`](super::frame::Api::Recover).
     pub struct RecoverRequest {
-        /// The cluster that is to go on with what the node has that is asked; none only asks what that would cost.
+        /// The cluster to recover from the data of the receiving node. `None` only reports what would be lost.
         pub cluster_id: Option<[u8; 16]>,
     }
-    /// Answer to it.
+    /// The response to a `RecoverRequest`.
     pub struct RecoverResponse {
-        /// Names the cluster for ever.
+        /// The cluster's permanent ID.
         pub cluster_id: [u8; 16],
-        /// The node that answers.
+        /// The responding node.
         pub node: NodeId,
-        /// Whether a controller is heard.
+        /// Whether the node is in contact with a controller.
         pub has_controller: bool,
-        /// Members of which nothing is heard. Nothing is given up while one may come back with its records.
+        /// Unreachable members. No data is abandoned while one of them may return with its records.
         pub away: Vec<NodeId>,
-        /// Members that have another disk than the cluster knows.
+        /// Members whose disk is not the one that the cluster has recorded.
         pub emptied: Vec<NodeId>,
-        /// Its own disk is new, and it knows nothing of its cluster.
+        /// Whether the node's own disk is new, so that it knows nothing about its cluster.
         pub is_empty: bool,
         /// The other members.
         pub others: Vec<NodeId>,
-        /// Where clients reach them, as far as that is known. Only a node with a copy of a partition knows that it has no leader.
+        /// The known client addresses of the other members. Only a node with a replica of a partition knows that it has no leader.
         pub endpoints: Vec<NodeEndpoints>,
         /// Partitions without a leader, as far as this node knows.
         pub partitions: Vec<Orphan>,
@@ -133,11 +134,11 @@ bodies! {
     pub struct Orphan {
         /// Its topic.
         pub topic: String,
-        /// Which partition.
+        /// The partition's index.
         pub index: PartitionIndex,
-        /// The nodes with a copy.
+        /// The nodes with a replica.
         pub nodes: Vec<NodeId>,
-        /// Where the copy ends that the node has which answers: what was acknowledged from there on may be lost. None where it has none.
+        /// The end offset of the responding node's replica; records acknowledged from there on may be lost. `None` if it has no replica.
         pub end: Option<Offset>,
     }
 }

@@ -1,4 +1,4 @@
-//! Who leads partitions, and where clients reach those nodes.
+//! Messages that report partition leaders and the client addresses of those nodes.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -6,34 +6,33 @@ use super::messages::{TopicMetadata, bodies};
 use crate::ids::{LeaderEpoch, NodeId, ShardId};
 
 bodies! {
-    /// Answer to [`Api::Leaders`](super::frame::Api::Leaders), whose request is a
-    /// [`MetadataRequest`](super::messages::MetadataRequest).
+    /// Response to [`Api::Leaders`](super::frame::Api::Leaders), whose request is a [`MetadataRequest`](super::messages::MetadataRequest).
     pub struct LeadersResponse {
-        /// Names the cluster for ever.
+        /// The cluster's permanent ID.
         pub cluster_id: [u8; 16],
-        /// The other nodes, as far as it is known where clients reach them.
+        /// The other nodes whose client addresses are known.
         pub nodes: Vec<NodeEndpoints>,
-        /// As [`Api::Metadata`](super::frame::Api::Metadata) tells them: the shards named here are those of the node that answers,
-        /// which sends on what others lead.
+        /// The topics as [`Api::Metadata`](super::frame::Api::Metadata) returns them. The shards named here belong to the responding node,
+        /// which forwards requests for partitions that other nodes lead.
         pub topics: Vec<TopicMetadata>,
-        /// Who leads their partitions, in the order of `topics`.
+        /// The partition leaders, in the order of `topics`.
         pub leaders: Vec<TopicLeaders>,
     }
     /// Where a node listens for clients.
     pub struct NodeEndpoints {
-        /// Which.
+        /// The node's ID.
         pub node: NodeId,
         /// Name or address.
         pub host: String,
-        /// The own port of each shard, by its number.
+        /// The dedicated port of each shard, indexed by shard number.
         pub ports: Vec<u16>,
     }
     /// Leaders of one topic.
     pub struct TopicLeaders {
-        /// Of its partitions by index; none where there is no such topic.
+        /// The leader of each partition, by index; empty if the topic does not exist.
         pub partitions: Vec<PartitionLeader>,
     }
-    /// Who leads a partition.
+    /// The leader of a partition.
     pub struct PartitionLeader {
         /// The node; [`NO_NODE`](super::cluster::NO_NODE) if none is known for certain.
         pub node: NodeId,

@@ -1,7 +1,6 @@
-//! Bodies of native requests and answers, version 1.
+//! Bodies of native requests and responses, version 1.
 //!
-//! Batch bytes never stand in a body: they follow it as the frame's payload, in the order of the parts, and each part
-//! says how many bytes are its own.
+//! Batch bytes are never part of a body. They follow it as the frame's payload, in the order of the parts, and each part gives its length.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -9,11 +8,11 @@ use crate::ids::{
     LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerEpoch, ProducerId, ShardId, TimestampMs, TopicId,
 };
 
-/// Batches that one produce request may have.
+/// Maximum number of batches in one produce request.
 pub const PRODUCE_PARTS_MAX: usize = 256;
 
-/// As [`ProduceRequest::acks`]: nothing is written. The request fails as a whole if the client may not write to one of its partitions;
-/// otherwise the response has no parts.
+/// A value of [`ProduceRequest::acks`] that writes nothing. The request fails as a whole if the client may not write to one of its
+/// partitions; otherwise the response has no parts.
 pub const ACKS_CHECK_ONLY: i8 = i8::MIN;
 
 /// Declares bodies: plain data that is archived with rkyv.
@@ -41,13 +40,13 @@ bodies! {
         /// Its version.
         pub client_version: String,
     }
-    /// Answer to [`HelloRequest`].
+    /// Response to [`HelloRequest`].
     pub struct HelloResponse {
         /// The version both sides speak from now on.
         pub version: u8,
-        /// Names the cluster for ever.
+        /// The cluster's permanent ID.
         pub cluster_id: [u8; 16],
-        /// The node that answers.
+        /// The responding node.
         pub node: NodeId,
         /// The shard that accepted this connection.
         pub shard: ShardId,
@@ -62,18 +61,18 @@ bodies! {
     pub struct ShardEndpoint {
         /// The shard.
         pub shard: ShardId,
-        /// Its own port.
+        /// The shard's dedicated port.
         pub port: u16,
     }
 
-    /// Asks which topics there are and who owns their partitions.
+    /// Requests topics and the owners of their partitions.
     pub struct MetadataRequest {
-        /// Names asked for; `None` asks for all.
+        /// The topic names to return; `None` requests all.
         pub topics: Option<Vec<String>>,
     }
-    /// Answer to [`MetadataRequest`].
+    /// Response to [`MetadataRequest`].
     pub struct MetadataResponse {
-        /// One for each name asked for, or all; by name, each once.
+        /// The requested topics, or all topics, ordered by name and without duplicates.
         pub topics: Vec<TopicMetadata>,
     }
     /// One topic, as clients that produce and fetch need it.
@@ -87,9 +86,9 @@ bodies! {
         /// Its partitions by index.
         pub partitions: Vec<PartitionMetadata>,
     }
-    /// Who owns a partition.
+    /// The owner of a partition.
     pub struct PartitionMetadata {
-        /// Which partition.
+        /// The partition's index.
         pub index: PartitionIndex,
         /// The node that leads it.
         pub leader: NodeId,
@@ -109,40 +108,39 @@ bodies! {
         pub value: String,
     }
 
-    /// Creates a topic. Answered when every shard of the node serves it: [`TopicDescription`].
+    /// Creates a topic. The response, a [`TopicDescription`], is sent once every shard of the node serves the topic.
     pub struct CreateTopicRequest {
         /// Its name: 1 to 249 of `a-z A-Z 0-9 . _ -`.
         pub name: String,
-        /// Partitions.
+        /// The number of partitions.
         pub partitions: u32,
-        /// Replicas a partition, the leader included; 0 for the default of the cluster. So is 1, which clients from before there
-        /// were clusters always say, except under
-        /// [`Api::CreateTopicWithReplicas`](super::frame::Api::CreateTopicWithReplicas).
+        /// Replicas per partition, including the leader; 0 selects the cluster's default. 1 also selects the default, because clients that
+        /// predate clusters always send it, except with [`Api::CreateTopicWithReplicas`](super::frame::Api::CreateTopicWithReplicas).
         pub replication_factor: u16,
         /// Settings that differ from the defaults.
         pub configs: Vec<ConfigEntry>,
-        /// Only says whether it would be accepted.
+        /// Whether to validate the request without creating the topic.
         pub validate_only: bool,
     }
     /// Lists topics: [`ListTopicsResponse`].
     pub struct ListTopicsRequest {
-        /// Also topics of the broker itself.
+        /// Whether to include the broker's internal topics.
         pub internal: bool,
     }
-    /// Answer to [`ListTopicsRequest`].
+    /// Response to [`ListTopicsRequest`].
     pub struct ListTopicsResponse {
-        /// By name.
+        /// The topics, ordered by name.
         pub topics: Vec<TopicSummary>,
     }
-    /// A line of a topic list.
+    /// An entry in a topic list.
     pub struct TopicSummary {
         /// Its name.
         pub name: String,
         /// Its id.
         pub id: TopicId,
-        /// Partitions.
+        /// The number of partitions.
         pub partitions: u32,
-        /// Replicas a partition.
+        /// Replicas per partition.
         pub replication_factor: u16,
     }
     /// Describes one topic: [`TopicDescription`].
@@ -156,7 +154,7 @@ bodies! {
         pub name: String,
         /// Its id.
         pub id: TopicId,
-        /// Replicas a partition.
+        /// Replicas per partition.
         pub replication_factor: u16,
         /// Its partitions by index.
         pub partitions: Vec<PartitionMetadata>,
@@ -169,14 +167,14 @@ bodies! {
         pub name: String,
         /// Keys to set.
         pub set: Vec<ConfigEntry>,
-        /// Keys to put back to their default.
+        /// Keys to reset to their defaults.
         pub unset: Vec<String>,
     }
     /// Raises the number of partitions: [`TopicDescription`]. Existing records stay where they are.
     pub struct AddPartitionsRequest {
         /// Its name.
         pub name: String,
-        /// Partitions there shall be, more than there are.
+        /// The new number of partitions, which must exceed the current one.
         pub partitions: u32,
     }
     /// Deletes a topic and its records: [`DeleteTopicResponse`].
@@ -184,18 +182,18 @@ bodies! {
         /// Its name.
         pub name: String,
     }
-    /// Answer to [`DeleteTopicRequest`].
+    /// Response to [`DeleteTopicRequest`].
     pub struct DeleteTopicResponse {
-        /// The id that is gone.
+        /// The ID of the deleted topic.
         pub id: TopicId,
     }
 
-    /// Asks for a producer id: [`InitProducerResponse`].
+    /// Requests a producer ID: [`InitProducerResponse`].
     pub struct InitProducerRequest {
-        /// Room for a transactional id; must be empty in this version.
+        /// Reserved for a transactional ID; must be empty in this version.
         pub transactional_id: Option<String>,
     }
-    /// Answer to [`InitProducerRequest`].
+    /// Response to [`InitProducerRequest`].
     pub struct InitProducerResponse {
         /// The producer's id.
         pub producer: ProducerId,
@@ -203,11 +201,12 @@ bodies! {
         pub epoch: ProducerEpoch,
     }
 
-    /// Appends batches; the payload holds them, one a part. Answered by [`ProduceResponse`] unless `acks` is 0.
+    /// Appends the batches in the payload, one per part. The response is a [`ProduceResponse`] unless `acks` is 0.
     pub struct ProduceRequest {
-        /// 0: no answer. 1: when the leader has it durable. -1: when every in-sync replica has it durable. Or [`ACKS_CHECK_ONLY`].
+        /// 0: no response. 1: respond once durable on the leader. -1: respond once durable on every in-sync replica. Or
+        /// [`ACKS_CHECK_ONLY`].
         pub acks: i8,
-        /// How long the answer may wait for replicas.
+        /// How long the response may wait for replicas.
         pub timeout_ms: u32,
         /// One batch each, from 1 to [`PRODUCE_PARTS_MAX`].
         pub parts: Vec<ProducePart>,
@@ -218,17 +217,17 @@ bodies! {
         pub topic: TopicId,
         /// The partition.
         pub partition: PartitionIndex,
-        /// Bytes of the payload that are its batch.
+        /// The length of its batch in the payload.
         pub length: u32,
     }
-    /// Answer to [`ProduceRequest`].
+    /// Response to [`ProduceRequest`].
     pub struct ProduceResponse {
         /// In the order of the request.
         pub parts: Vec<ProducedPart>,
     }
-    /// What became of one batch.
+    /// The result for one batch.
     pub struct ProducedPart {
-        /// [`ErrorCode`](super::errors::ErrorCode) number; 0 when the batch is durable as asked for.
+        /// [`ErrorCode`](super::errors::ErrorCode) number; 0 if the batch is as durable as requested.
         pub error: u16,
         /// Offset of its first record.
         pub base_offset: Offset,
@@ -236,7 +235,7 @@ bodies! {
         pub log_start: Offset,
         /// The batch had been stored by an earlier attempt; `base_offset` is that attempt's.
         pub duplicate: bool,
-        /// More about the error, for people.
+        /// Human-readable details of the error.
         pub message: Option<String>,
     }
 
@@ -244,12 +243,12 @@ bodies! {
     pub struct FetchRequest {
         /// How long to wait for `bytes_min`.
         pub wait_ms_max: u32,
-        /// Answer as soon as that many bytes are there, or as many as the broker gives this connection at once.
+        /// Respond as soon as this many bytes are available, or as many as the broker returns to this connection at once.
         pub bytes_min: u32,
-        /// Answer with no more than that, but with at least one whole batch where there is one.
+        /// Size limit of the response. At least one whole batch is returned if one is available.
         pub bytes_max: u32,
-        /// What to read. Where not all of it fits, those that stand first are given first: who reads many partitions gives
-        /// each its turn at the front (KIP-74).
+        /// The partitions to read. If not everything fits, earlier parts take priority, so a client that reads many partitions rotates
+        /// their order (KIP-74).
         pub parts: Vec<FetchPart>,
     }
     /// Where to read one partition.
@@ -260,12 +259,12 @@ bodies! {
         pub partition: PartitionIndex,
         /// The first offset wanted; the batch that holds it is returned whole.
         pub offset: Offset,
-        /// No more than that from this partition.
+        /// Size limit for this partition.
         pub bytes_max: u32,
-        /// The leader epoch that the client knows, to read from that leader and nobody else; -1 to read what this node has.
+        /// The leader epoch known to the client, to read only from that leader; -1 to read whatever this node has.
         pub leader_epoch: LeaderEpoch,
     }
-    /// Answer to [`FetchRequest`].
+    /// Response to [`FetchRequest`].
     pub struct FetchResponse {
         /// In the order of the request.
         pub parts: Vec<FetchedPart>,
@@ -274,17 +273,17 @@ bodies! {
     pub struct FetchedPart {
         /// [`ErrorCode`](super::errors::ErrorCode) number.
         pub error: u16,
-        /// Records below this offset are committed; nothing above is shown.
+        /// Records below this offset are committed; later records are not returned.
         pub high_watermark: Offset,
         /// First offset that is still stored.
         pub log_start: Offset,
-        /// Bytes of the payload that are its whole batches.
+        /// The length of its batches in the payload. Batches are always whole.
         pub length: u32,
     }
 
     /// Finds offsets: [`ListOffsetsResponse`].
     pub struct ListOffsetsRequest {
-        /// One answer each.
+        /// The lookups; each gets one result.
         pub parts: Vec<ListOffsetsPart>,
     }
     /// What to find in one partition.
@@ -296,7 +295,7 @@ bodies! {
         /// The first record at or after this time; [`TIMESTAMP_END`], [`TIMESTAMP_START`] or [`TIMESTAMP_KNOWN_END`] for the ends.
         pub timestamp: TimestampMs,
     }
-    /// Answer to [`ListOffsetsRequest`].
+    /// Response to [`ListOffsetsRequest`].
     pub struct ListOffsetsResponse {
         /// In the order of the request.
         pub parts: Vec<ListedOffset>,
@@ -305,7 +304,7 @@ bodies! {
     pub struct ListedOffset {
         /// [`ErrorCode`](super::errors::ErrorCode) number.
         pub error: u16,
-        /// The offset; -1 when no record is that late.
+        /// The offset; -1 if no record is at or after the timestamp.
         pub offset: Offset,
         /// That record's timestamp; -1 for the ends or when there is none. But see [`ListedOffset::stored_end`].
         pub timestamp: TimestampMs,
@@ -313,26 +312,26 @@ bodies! {
         pub leader_epoch: LeaderEpoch,
     }
 
-    /// Asks what the shards of a node hold and have done, or with [`Api::Stages`](super::frame::Api::Stages) how long
-    /// produce requests spend in each of their stages: [`StagesResponse`].
+    /// Requests the memory use and counters of a node's shards. With [`Api::Stages`](super::frame::Api::Stages), requests the latency of
+    /// each stage of produce requests instead: [`StagesResponse`].
     pub struct StatsRequest {
-        /// Shards asked for; `None` asks for all.
+        /// The shards to return; `None` requests all.
         pub shards: Option<Vec<ShardId>>,
     }
-    /// Answer to [`StatsRequest`].
+    /// Response to [`StatsRequest`].
     pub struct StatsResponse {
-        /// Names the cluster for ever.
+        /// The cluster's permanent ID.
         pub cluster_id: [u8; 16],
-        /// The node that answers.
+        /// The responding node.
         pub node: NodeId,
         /// Software version of the broker.
         pub broker_version: String,
-        /// One for each shard asked for that the node has, by number.
+        /// The requested shards that the node has, ordered by number.
         pub shards: Vec<ShardStats>,
     }
-    /// One shard.
+    /// The statistics of one shard.
     pub struct ShardStats {
-        /// Which.
+        /// The shard's number.
         pub shard: ShardId,
         /// Its memory, by owner.
         pub memory: Vec<MemoryUse>,
@@ -341,64 +340,64 @@ bodies! {
     }
     /// Memory of one owner.
     pub struct MemoryUse {
-        /// Who holds it.
+        /// The component that holds the memory.
         pub owner: String,
-        /// How much, in bytes.
+        /// The memory in use, in bytes.
         pub bytes: u64,
-        /// At how much it holds others back, in bytes; `None` where each of many holders has a limit of its own.
+        /// The limit at which backpressure starts, in bytes; `None` if each of many holders has its own limit.
         pub bytes_max: Option<u64>,
     }
-    /// A number and its name.
+    /// A named counter.
     pub struct Counter {
-        /// Lower case, its unit in it.
+        /// The name, in lower case and including the unit.
         pub name: String,
-        /// How many.
+        /// The value.
         pub value: u64,
     }
 
-    /// Answer to [`Api::TopicSizes`](super::frame::Api::TopicSizes), whose request has no body.
+    /// Response to [`Api::TopicSizes`](super::frame::Api::TopicSizes), whose request has no body.
     pub struct TopicSizesResponse {
-        /// Those that have a copy of a partition on the node that answers.
+        /// The topics that have a replica on the responding node.
         pub topics: Vec<TopicSize>,
     }
-    /// What a topic takes on the disks of a node.
+    /// The disk usage of a topic on a node.
     pub struct TopicSize {
         /// The topic.
         pub id: TopicId,
-        /// Bytes of its batches in all copies there.
+        /// The size of its batches in all replicas on the node, in bytes.
         pub bytes: u64,
     }
 
-    /// Answer to [`StatsRequest`] under [`Api::Stages`](super::frame::Api::Stages).
+    /// Response to a [`StatsRequest`] sent as [`Api::Stages`](super::frame::Api::Stages).
     pub struct StagesResponse {
-        /// One for each shard asked for that the node has, by number.
+        /// The requested shards that the node has, ordered by number.
         pub shards: Vec<ShardStages>,
     }
     /// Latencies of one shard.
     pub struct ShardStages {
-        /// Which.
+        /// The shard's number.
         pub shard: ShardId,
-        /// In the order in which a request goes through them.
+        /// The stages, in the order in which a request passes through them.
         pub stages: Vec<StageLatency>,
     }
-    /// How long one stage has taken since the start of the node.
+    /// The latency histogram of one stage since the node started.
     pub struct StageLatency {
         /// Its name, lower case.
         pub stage: String,
-        /// The longest that it took, in nanoseconds.
+        /// The maximum latency, in nanoseconds.
         pub longest_ns: u64,
-        /// How often it took how long, shortest first; empty buckets are left out.
+        /// The histogram buckets in ascending order; empty buckets are omitted.
         pub buckets: Vec<LatencyBucket>,
     }
-    /// Latencies that are counted as one.
+    /// A bucket of a latency histogram.
     pub struct LatencyBucket {
-        /// The longest that belongs here, in nanoseconds.
+        /// The inclusive upper bound, in nanoseconds.
         pub upto_ns: u64,
-        /// How many.
+        /// The number of samples.
         pub count: u64,
     }
 
-    /// Body of an answer whose frame carries an error: the whole request failed.
+    /// Body of a response whose frame carries an error: the whole request failed.
     pub struct ErrorBody {
         /// What was wrong, which input, and what to do about it.
         pub message: String,
@@ -406,15 +405,15 @@ bodies! {
 }
 
 impl CreateTopicRequest {
-    /// A topic with so many partitions, a replication factor of 1, and the default settings.
+    /// Creates a request with the given number of partitions, a replication factor of 1, and the default settings.
     pub fn new(name: impl Into<String>, partitions: u32) -> Self {
         Self { name: name.into(), partitions, replication_factor: 1, ..Self::default() }
     }
 }
 
 impl ListedOffset {
-    /// Of an answer to [`TIMESTAMP_END`]: the high watermark. Where an open transaction makes that another offset than the end, it stands
-    /// in `timestamp`, which an end has no use for: a body cannot gain a field.
+    /// Returns the high watermark from a response to [`TIMESTAMP_END`]. If an open transaction makes it differ from the end offset, it is
+    /// carried in the otherwise unused `timestamp`, because a body cannot gain a field.
     pub fn stored_end(&self) -> Offset {
         self.offset.max(Offset(self.timestamp.get()))
     }
@@ -424,5 +423,5 @@ impl ListedOffset {
 pub const TIMESTAMP_END: TimestampMs = TimestampMs(-1);
 /// In [`ListOffsetsPart::timestamp`]: the log start.
 pub const TIMESTAMP_START: TimestampMs = TimestampMs(-2);
-/// In [`ListOffsetsPart::timestamp`]: the high watermark as far as a copy knows it, also where nobody leads. More may be committed.
+/// In [`ListOffsetsPart::timestamp`]: the high watermark known to a replica, available even without a leader. More may be committed.
 pub const TIMESTAMP_KNOWN_END: TimestampMs = TimestampMs(-3);

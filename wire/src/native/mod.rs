@@ -1,9 +1,8 @@
-//! The native protocol: a fixed header, an rkyv-archived body validated on arrival, batch bytes behind it.
+//! The native protocol: a fixed header, an rkyv-archived body that is validated on arrival, and then batch bytes.
 //!
-//! A connection begins with [`Hello`](messages::HelloRequest); its answer names the protocol version both sides speak,
-//! and the shard map that lets a client connect straight to the core that owns a partition.
-//! Requests of one connection are answered in the order in which they were sent, except acks=0 produces, which are
-//! not answered at all.
+//! A connection begins with [`Hello`](messages::HelloRequest). The response contains the negotiated protocol version and the shard map,
+//! which lets a client connect directly to the core that owns a partition. Responses on a connection are sent in request order. Produce
+//! requests with acks=0 get no response.
 
 pub mod cluster;
 pub mod errors;

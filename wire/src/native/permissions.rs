@@ -1,44 +1,44 @@
-//! Who may do what.
+//! Messages that change and list ACLs.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::messages::bodies;
 
 bodies! {
-    /// Changes permissions, all of them at once. The answer has no body.
+    /// Changes ACLs atomically. The response has no body.
     pub struct AlterAclsRequest {
-        /// Come into being, unless they are there.
+        /// ACLs to add, unless they already exist.
         pub add: Vec<AclEntry>,
-        /// Go, if they are there.
+        /// ACLs to remove, if they exist.
         pub remove: Vec<AclEntry>,
-        /// Whether refusals are only told from now on, and nothing is refused; none leaves that as it is.
+        /// Sets trial mode, in which denials are reported but not enforced; `None` leaves it unchanged.
         pub trial: Option<bool>,
     }
-    /// Somebody may do something with something, or may not.
+    /// An ACL: allows or denies a principal an operation on a resource.
     pub struct AclEntry {
-        /// `User:` and a name, or `User:*` for everybody.
+        /// `User:` followed by a name, or `User:*` for all users.
         pub principal: String,
-        /// Kafka's number of a kind of thing: 2 is a topic, 3 a group, 4 the cluster, 5 a transactional id.
+        /// Kafka's resource type: 2 is a topic, 3 a group, 4 the cluster, 5 a transactional ID.
         pub kind: u8,
-        /// Its name; `*` for all.
+        /// The resource name; `*` for all.
         pub name: String,
-        /// All whose names begin so.
+        /// Whether `name` is a prefix that matches all resources starting with it.
         pub is_prefix: bool,
-        /// Kafka's number of what may be done: 2 is everything, 3 to read, 4 to write.
+        /// Kafka's operation code: 2 is all, 3 read, 4 write.
         pub operation: u8,
-        /// Whether it may.
+        /// Whether the operation is allowed or denied.
         pub is_allowed: bool,
-        /// From which address; `*` for all.
+        /// The client address that the ACL applies to; `*` for all.
         pub host: String,
     }
 
-    /// Answer to [`Api::ListAcls`](super::frame::Api::ListAcls), whose request has no body.
+    /// Response to [`Api::ListAcls`](super::frame::Api::ListAcls), whose request has no body.
     pub struct AclsResponse {
-        /// By whom they concern.
+        /// The ACLs, ordered by principal.
         pub acls: Vec<AclEntry>,
-        /// Whether refusals are only told; none where nobody has said.
+        /// Whether denials are only reported; `None` if this was never set.
         pub trial: Option<bool>,
-        /// What the node that answers does with them: 0 nothing, 1 it tells what it would refuse, 2 it refuses that.
+        /// How the responding node enforces ACLs: 0 not at all, 1 it reports what it would deny, 2 it denies.
         pub force: u8,
     }
 }

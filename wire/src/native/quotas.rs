@@ -1,35 +1,36 @@
-//! How much users, clients and addresses may take of each node.
+//! Messages for the per-node quotas of users, clients and addresses.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::messages::bodies;
 
 bodies! {
-    /// Quotas of somebody. As the request of [`Api::AlterQuota`](super::frame::Api::AlterQuota), those that change; its answer has no body.
+    /// The quotas of one entity. As the request of [`Api::AlterQuota`](super::frame::Api::AlterQuota), whose response has no body, it lists
+    /// the quotas to change.
     pub struct QuotaEntry {
-        /// Whom they concern: a user, a client id, both, or an address.
+        /// The entity: a user, a client ID, both, or an address.
         pub entity: Vec<QuotaSubject>,
-        /// Each key once.
+        /// The quotas, at most one per key.
         pub limits: Vec<QuotaLimit>,
     }
-    /// A part of whom quotas concern.
+    /// One component of a quota entity.
     pub struct QuotaSubject {
         /// `user`, `client-id` or `ip`.
         pub kind: String,
-        /// None for each one that has no quota of its own.
+        /// The name; `None` for the default, which applies to each one without its own quota.
         pub name: Option<String>,
     }
     /// One quota.
     pub struct QuotaLimit {
-        /// Kafka's name of it, such as `producer_byte_rate`.
+        /// The quota's name in Kafka, such as `producer_byte_rate`.
         pub key: String,
-        /// So much a second, as [`f64::to_bits`] gives it; none takes the quota away.
+        /// The rate per second, encoded with [`f64::to_bits`]; `None` removes the quota.
         pub rate_bits: Option<u64>,
     }
 
-    /// Answer to [`Api::ListQuotas`](super::frame::Api::ListQuotas), whose request has no body.
+    /// Response to [`Api::ListQuotas`](super::frame::Api::ListQuotas), whose request has no body.
     pub struct QuotasResponse {
-        /// By whom they concern.
+        /// The quotas, ordered by entity.
         pub quotas: Vec<QuotaEntry>,
     }
 }

@@ -1,6 +1,6 @@
-//! Bodies about transactions: the same that Kafka's clients have, by the rules of their newer protocol (KIP-890). Any node may be asked.
+//! Native message bodies for transactions, which follow the rules of Kafka's newer protocol (KIP-890). Any node accepts these requests.
 //!
-//! What went wrong stands in the bodies, as [`TransactionErrorCode`]. A frame's error says that the request itself was none.
+//! Errors are reported in the body as a [`TransactionErrorCode`]. An error in the frame header means that the request itself was invalid.
 
 use core::fmt;
 
@@ -29,7 +29,7 @@ pub struct AbortTarget {
 }
 
 impl AbortTarget {
-    /// The open transaction of a transactional id, unless its outcome is decided already.
+    /// Returns the open transaction of a transactional ID, unless its outcome is already decided.
     pub fn of(description: &TransactionDescription) -> Option<Self> {
         (description.state == "Ongoing")
             .then_some(Self { holder: description.holder, started: description.started })
@@ -55,18 +55,18 @@ impl AbortTarget {
 }
 
 bodies! {
-    /// Takes a transactional id over, and aborts what its last holder has left open: [`TransactionResponse`].
+    /// Takes over a transactional ID and aborts any transaction that its previous holder left open: [`TransactionResponse`].
     pub struct InitTransactionsRequest {
         /// The transactional id.
         pub id: String,
         /// A transaction that is open for longer is aborted.
         pub timeout_ms: u32,
     }
-    /// Appends the batch that follows to the open transaction, which begins with the first: [`TransactionResponse`].
+    /// Appends the batch in the payload to the open transaction; the first batch begins one: [`TransactionResponse`].
     pub struct ProduceInTransactionRequest {
         /// The transactional id.
         pub id: String,
-        /// Where it goes.
+        /// The target partition.
         pub partition: PartitionId,
     }
     /// Commits offsets of a group if the open transaction is committed: [`GroupResults`](super::groups::GroupResults), whose error may
@@ -74,50 +74,50 @@ bodies! {
     pub struct CommitInTransactionRequest {
         /// The transactional id.
         pub id: String,
-        /// Who holds it.
+        /// The producer that holds the ID.
         pub holder: Incarnation,
         /// The offsets.
         pub commit: CommitOffsetsRequest,
     }
-    /// Commits or aborts the open transaction: [`TransactionResponse`]. Sequences begin at 0 afterwards.
+    /// Commits or aborts the open transaction: [`TransactionResponse`]. Sequence numbers restart at 0 afterwards.
     pub struct EndTransactionRequest {
         /// The transactional id.
         pub id: String,
-        /// Who holds it.
+        /// The producer that holds the ID.
         pub holder: Incarnation,
-        /// Whether its records count.
+        /// Whether to commit rather than abort.
         pub commits: bool,
     }
-    /// Aborts the open transaction of somebody else, and fences its producer: [`TransactionResponse`]. With an [`AbortTarget`] as the
-    /// frame's payload it aborts only that transaction, and is safe to repeat. Older brokers refuse the payload as malformed.
+    /// Aborts another producer's open transaction and fences that producer: [`TransactionResponse`]. With an [`AbortTarget`] as the frame's
+    /// payload it aborts only that transaction, and is safe to repeat. Older brokers reject the payload as malformed.
     pub struct AbortTransactionRequest {
         /// The transactional id.
         pub id: String,
     }
-    /// What became of one of these.
+    /// The response to a transaction request.
     pub struct TransactionResponse {
-        /// [`TransactionErrorCode`] number; 0 if all went well.
+        /// [`TransactionErrorCode`] number; 0 on success.
         pub error: u16,
-        /// More about the error, for people.
+        /// Human-readable details of the error.
         pub message: Option<String>,
-        /// Behind a beginning or an end: who the producer is in its next transaction.
+        /// After an init or end request: the producer ID and epoch for the next transaction.
         pub holder: Incarnation,
-        /// Of a batch: where its first record stands.
+        /// After a produce request: the offset of the batch's first record.
         pub base_offset: Offset,
     }
 
-    /// Tells of transactional ids: [`ListTransactionsResponse`].
+    /// Lists transactional IDs: [`ListTransactionsResponse`].
     pub struct ListTransactionsRequest {
-        /// Only of this one, which has to be known.
+        /// Lists only this ID, which must exist.
         pub id: Option<String>,
-        /// Only of those whose transactions have not ended everywhere.
+        /// Lists only IDs whose transactions have not ended in all partitions.
         pub only_open: bool,
     }
-    /// Answer to [`ListTransactionsRequest`].
+    /// Response to [`ListTransactionsRequest`].
     pub struct ListTransactionsResponse {
-        /// [`TransactionErrorCode`] number; 0 if all went well.
+        /// [`TransactionErrorCode`] number; 0 on success.
         pub error: u16,
-        /// By id.
+        /// The transactions, ordered by ID.
         pub transactions: Vec<TransactionDescription>,
     }
     /// A transactional id, and its last transaction.
@@ -126,15 +126,15 @@ bodies! {
         pub id: String,
         /// As Kafka names it: `Empty`, `Ongoing`, `PrepareCommit`, `PrepareAbort`, `CompleteCommit` or `CompleteAbort`.
         pub state: String,
-        /// Who holds it.
+        /// The producer that holds the ID.
         pub holder: Incarnation,
         /// A transaction that is open for longer is aborted.
         pub timeout_ms: u32,
-        /// When the last one began; -1 if none has.
+        /// When the last transaction began; -1 if there was none.
         pub started: TimestampMs,
-        /// For how long it has held readers back, if it still does.
+        /// How long the transaction has blocked readers, if it still does.
         pub open_ms: Option<u64>,
-        /// Where it has yet to end.
+        /// The partitions in which the transaction has not yet ended.
         pub topics: Vec<TransactionTopic>,
     }
     /// Partitions of one topic that belong to a transaction.
@@ -143,28 +143,28 @@ bodies! {
         pub name: String,
         /// Its id.
         pub id: TopicId,
-        /// Which of them.
+        /// The partition indexes.
         pub partitions: Vec<PartitionIndex>,
     }
 }
 
-/// Defines the codes, with their numbers and words.
+/// Defines the codes with their numbers and messages.
 macro_rules! codes {
     ($($name:ident = $number:literal, $words:literal;)+) => {
-        /// Why something about a transaction is refused. The numbers are Kafka's, and none means something else as a code of groups.
+        /// An error of a transaction request. The numbers are Kafka's, and none has a different meaning as a group error code.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
         #[non_exhaustive]
         pub enum TransactionErrorCode {
-            $(#[doc = concat!("In words: ", $words, ".")] $name,)+
+            $(#[doc = concat!("Message: ", $words, ".")] $name,)+
         }
 
         impl TransactionErrorCode {
-            /// The wire form.
+            /// Returns the wire encoding.
             pub const fn number(self) -> u16 {
                 match self { $(Self::$name => $number,)+ }
             }
 
-            /// The code behind a wire number; `None` for 0, and for one of a newer version.
+            /// Returns the code for a wire number, or `None` for 0 or a code of a newer version.
             pub const fn from_number(number: u16) -> Option<Self> {
                 match number { $($number => Some(Self::$name),)+ _ => None }
             }
@@ -182,14 +182,14 @@ codes! {
     UnknownPartition = 3, "there is no such topic or partition";
     Loading = 14, "the coordinator of the transaction is still reading its log; try again";
     Unavailable = 15, "nothing can be stored for the transaction at the moment; try again";
-    NotLeader = 16, "another node answers for that now; try again";
+    NotLeader = 16, "another node is now responsible for this request; try again";
     InvalidRequest = 42, "the request is not valid";
-    InvalidState = 48, "the transaction is in no state for that";
+    InvalidState = 48, "the transaction is not in a valid state for this request";
     UnknownProducer = 49, "the transactional id has expired, or belongs to another producer";
     InvalidTimeout = 50, "the timeout of the transaction is zero, or above the broker's transaction.timeout_max";
-    Busy = 51, "the transaction before has not ended in all its partitions; try again";
-    OutdatedCoordinator = 52, "a later coordinator has spoken";
-    BatchRefused = 87, "the partition does not take the batch";
+    Busy = 51, "the previous transaction has not ended in all its partitions; try again";
+    OutdatedCoordinator = 52, "the coordinator has been fenced by a newer one";
+    BatchRefused = 87, "the partition rejected the batch";
     Fenced = 90, "the transaction was aborted: its time-out is over, or another producer has taken its transactional id";
     UnknownId = 105, "there is no such transactional id";
     NotEnrolled = 120, "the partition does not belong to the open transaction";

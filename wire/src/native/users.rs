@@ -1,4 +1,4 @@
-//! Users, and what is kept of their passwords.
+//! Messages for users, their stored credentials and authentication.
 
 use core::fmt;
 
@@ -7,78 +7,78 @@ use rkyv::{Archive, Deserialize, Serialize};
 use super::messages::bodies;
 
 bodies! {
-    /// Says what becomes of a user. The answer has no body.
+    /// Creates, changes or deletes a user. The response has no body.
     pub struct AlterUserRequest {
         /// Its name.
         pub name: String,
-        /// It is to come into being: refused if there is one of that name.
+        /// Whether to create the user. Fails if the name is taken.
         pub is_new: bool,
-        /// A way to log in that is taken away has to be there: else taking it away twice is as good as once.
+        /// Whether a credential to remove must exist. If not, removal is idempotent.
         pub must_exist: bool,
-        /// Whether it may do everything from now on; none leaves that as it is.
+        /// Whether the user is a superuser from now on; `None` leaves it unchanged.
         pub is_super: Option<bool>,
-        /// Ways to log in that are set or taken away; all others stay. A user with neither any of them nor rights is gone.
+        /// Credentials to set or remove; all others are kept. A user with neither credentials nor rights is deleted.
         pub logins: Vec<LoginChange>,
     }
-    /// A way to log in.
+    /// A change to a user's credential for one mechanism.
     pub struct LoginChange {
-        /// Kafka's number of it: 1 is SCRAM-SHA-256, 2 SCRAM-SHA-512.
+        /// Kafka's mechanism number: 1 is SCRAM-SHA-256, 2 SCRAM-SHA-512.
         pub mechanism: u8,
-        /// What is kept of the password; none takes it away.
+        /// The credential to store; `None` removes it.
         pub kept: Option<KeptPassword>,
     }
 
-    /// A message of a SCRAM login (RFC 5802), behind hello: first the name, then the proof.
+    /// A message of a SCRAM exchange (RFC 5802), sent after the hello: first the user name, then the proof.
     pub struct LoginRequest {
         /// As in [`LoginChange`].
         pub mechanism: u8,
         /// The client's message.
         pub message: Vec<u8>,
     }
-    /// Answer to [`LoginRequest`]. A refusal says no more than that it is one, and ends the connection.
+    /// Response to [`LoginRequest`]. A rejection gives no reason and closes the connection.
     pub struct LoginResponse {
         /// The broker's message: first its challenge, then its own proof.
         pub message: Vec<u8>,
     }
 
-    /// Answer to [`Api::ListUsers`](super::frame::Api::ListUsers), whose request has no body.
+    /// Response to [`Api::ListUsers`](super::frame::Api::ListUsers), whose request has no body.
     pub struct UsersResponse {
-        /// By name.
+        /// The users, ordered by name.
         pub users: Vec<UserDescription>,
     }
     /// A user.
     pub struct UserDescription {
         /// Its name.
         pub name: String,
-        /// Whether it may do everything.
+        /// Whether it is a superuser.
         pub is_super: bool,
-        /// How it can log in.
+        /// Its credentials.
         pub logins: Vec<LoginDescription>,
     }
-    /// How a user can log in.
+    /// Describes one credential of a user.
     pub struct LoginDescription {
         /// As in [`LoginChange`].
         pub mechanism: u8,
-        /// How often its password goes round.
+        /// The iteration count of the password hash.
         pub iterations: u32,
     }
 }
 
-/// What is kept of a password (RFC 5802): enough to check it, and not to log in with.
+/// A stored SCRAM credential (RFC 5802): enough to verify a password, but not to authenticate with.
 #[derive(Clone, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct KeptPassword {
-    /// What was mixed into it.
+    /// The salt of the password hash.
     pub salt: Vec<u8>,
-    /// How often it went round.
+    /// The iteration count of the password hash.
     pub iterations: u32,
-    /// Checks the client's proof.
+    /// The key that verifies the client's proof.
     pub stored_key: Vec<u8>,
-    /// Makes the broker's own.
+    /// The key from which the broker computes its own proof.
     pub server_key: Vec<u8>,
 }
 
 impl fmt::Debug for KeptPassword {
-    /// Without the keys.
+    /// Omits the keys.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.debug_struct("KeptPassword").field("iterations", &self.iterations).finish_non_exhaustive()
     }

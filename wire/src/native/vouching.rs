@@ -1,4 +1,4 @@
-//! What the HTTP gateway of a node says for whom it asks. It never leaves the node's own process, so it may change with any release.
+//! Messages with which a node's HTTP gateway acts on behalf of its callers. They never leave the process, so any release may change them.
 
 use core::fmt;
 
@@ -7,47 +7,47 @@ use rkyv::{Archive, Deserialize, Serialize};
 use super::messages::bodies;
 
 bodies! {
-    /// Says, behind hello, for whom a connection asks from then on. The answer has no body.
+    /// Sent after the hello to name the caller on whose behalf the connection acts from then on. The response has no body.
     pub struct VouchRequest {
-        /// What the gateway of the same node knows, and nobody else.
+        /// A secret known only to the gateway of the same node.
         pub secret: Hidden,
-        /// For whom; none: for the node itself.
+        /// The caller to impersonate; `None` for the node itself.
         pub caller: Option<VouchedCaller>,
     }
-    /// Somebody whom the gateway serves.
+    /// A client of the gateway.
     pub struct VouchedCaller {
-        /// Where it asks from, as an address of IPv6.
+        /// The caller's address, as an IPv6 address.
         pub address: [u8; 16],
-        /// The user that it has proved to be; none: nobody in particular.
+        /// The authenticated user; `None` for an anonymous caller.
         pub user: Option<String>,
-        /// By a certificate: there may be no record of that user.
+        /// Whether it authenticated with a certificate, in which case the user may have no record.
         pub has_certificate: bool,
     }
 
-    /// Asks whether a caller knows the password of a user. A refusal says no more than that it is one.
+    /// Verifies the password that a caller gave for a user. A rejection gives no reason.
     pub struct CheckPasswordRequest {
         /// As in [`VouchedCaller`].
         pub address: [u8; 16],
         /// The user's name.
         pub user: String,
-        /// What the caller takes for its password. It may be left out where there is a stamp.
+        /// The password that the caller gave. May be empty if there is a stamp.
         pub password: Hidden,
-        /// What an earlier answer gave: while it counts, the password needs not be checked again.
+        /// The stamp from an earlier response. While it is valid, the password need not be verified again.
         pub stamp: Option<Hidden>,
     }
-    /// Answer to [`CheckPasswordRequest`].
+    /// Response to [`CheckPasswordRequest`].
     pub struct CheckPasswordResponse {
-        /// Stands for all ways in which the user can log in now.
+        /// A fingerprint of all the user's current credentials.
         pub stamp: Hidden,
     }
 }
 
-/// Text or bytes that no log may show.
+/// Text or bytes that must not appear in logs.
 #[derive(Clone, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Hidden(pub Vec<u8>);
 
 impl fmt::Debug for Hidden {
-    /// Without them.
+    /// Omits the contents.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str("Hidden")
     }

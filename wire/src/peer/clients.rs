@@ -1,4 +1,4 @@
-//! What nodes tell each other so that each can send clients to the others, and can say how the cluster stands.
+//! Messages that let each node direct clients to the others and report the status of the cluster.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -8,33 +8,33 @@ use crate::ids::{LeaderEpoch, PartitionId};
 /// sender, without TLS or with it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Listens {
-    /// The host that they are to use; empty for the one at which the receiver finds the sender.
+    /// The host for clients to use; if empty, the host at which the receiver reaches the sender.
     pub kafka_host: String,
-    /// The port; 0 if the sender serves none.
+    /// The port; 0 if the sender has no such listener.
     pub kafka_port: u16,
 }
 
 /// Body of [`Kind::ShardPorts`](super::Kind::ShardPorts): where native clients reach each shard of the sender.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct ShardPorts {
-    /// The host that they are to use; empty for the one at which the receiver finds the sender.
+    /// The host for clients to use; if empty, the host at which the receiver reaches the sender.
     pub host: String,
-    /// By shard.
+    /// The ports, indexed by shard.
     pub ports: Vec<u16>,
 }
 
-/// Body of [`Kind::Leads`](super::Kind::Leads): partitions that the sender leads, for nodes without a copy of them.
+/// Body of [`Kind::Leads`](super::Kind::Leads): partitions that the sender leads, for nodes without a replica of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Leads {
-    /// Each with the epoch in which it does.
+    /// The partitions, each with the sender's leader epoch.
     pub partitions: Vec<(PartitionId, LeaderEpoch)>,
 }
 
-/// Body of [`Kind::RunsOn`](super::Kind::RunsOn): what carries out the IO of the sender.
+/// Body of [`Kind::RunsOn`](super::Kind::RunsOn): the sender's IO driver.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct RunsOn {
     /// `uring` or `epoll`.
     pub driver: String,
-    /// Why it is not io_uring, and what would allow that; empty where it is.
+    /// Why io_uring is not used and how to enable it; empty if it is used.
     pub reason: String,
 }

@@ -1,5 +1,5 @@
-//! What the copies of partitions tell each other, many partitions a frame. Batches stand in the payload, in the order in which
-//! the parts name them.
+//! Replication messages between the replicas of partitions, with many partitions per frame. Batches are in the payload, in the order in
+//! which the parts refer to them.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -8,31 +8,31 @@ use crate::ids::{LeaderEpoch, NodeId, Offset, PartitionId};
 /// Body of [`Kind::Copies`](super::Kind::Copies).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Copies {
-    /// In the order in which they were said.
+    /// The messages, in the order in which they were sent.
     pub parts: Vec<CopyPart>,
 }
 
 /// Body of [`Kind::Held`](super::Kind::Held): for partitions whose records are compacted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Held {
-    /// Every copy has the log below that offset on stable storage.
+    /// For each partition, the offset below which every replica has the log on stable storage.
     pub partitions: Vec<(PartitionId, Offset)>,
 }
 
-/// What one copy says.
+/// A message from one replica.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct CopyPart {
     /// The partition.
     pub partition: PartitionId,
-    /// The newest epoch that the copy knows, or stands for.
+    /// The newest epoch that the replica knows or is a candidate for.
     pub epoch: LeaderEpoch,
-    /// Tells this copy apart from others that its node had.
+    /// Distinguishes this replica from earlier replicas on the same node.
     pub copy: u64,
-    /// What it says.
+    /// The message.
     pub word: CopyWord,
 }
 
-/// A place in a partition's log: the epoch of what stands before it, the offset of what stands behind.
+/// A position in a partition's log: the epoch of the preceding entry and the offset of the following one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct LogPosition {
     /// The epoch.
@@ -41,72 +41,72 @@ pub struct LogPosition {
     pub offset: Offset,
 }
 
-/// The kinds of what copies say.
+/// The types of replication messages.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub enum CopyWord {
     /// Entries of the leader's log.
     Append {
-        /// Answers name it.
+        /// Echoed in responses.
         round: u32,
-        /// What stands before them.
+        /// The position that the entries follow.
         previous: LogPosition,
         /// The entries.
         entries: Vec<CopyEntry>,
-        /// Records below are committed.
+        /// Records below this offset are committed.
         high_watermark: Offset,
-        /// Records below may go.
+        /// Records below this offset may be deleted.
         log_start: Offset,
-        /// Deletions below may be gone from the leader's log.
+        /// Tombstones below this offset may have been removed from the leader's log.
         forgotten_upto: Offset,
     },
-    /// The receiver begins anew.
+    /// The receiver must restart its log.
     Restart {
-        /// Answers name it.
+        /// Echoed in responses.
         round: u32,
-        /// Bytes of the payload that say with what.
+        /// Length of the state in the payload to restart from.
         length: u32,
-        /// Whatever it has: it is damaged.
+        /// Whether to discard whatever the receiver has, because it is damaged.
         replaces: bool,
     },
-    /// The log is the leader's up to here, durably.
+    /// The sender's log durably matches the leader's up to `position`.
     Durable {
-        /// Of the append.
+        /// The round of the append.
         round: u32,
-        /// Up to where.
+        /// The end of the matching log.
         position: LogPosition,
     },
-    /// The log lacks what an append stands behind.
+    /// The sender's log lacks the position that an append follows.
     Lacks {
-        /// Of the append.
+        /// The round of the append.
         round: u32,
-        /// The largest position that it has, not beyond that.
+        /// The largest position in the sender's log that does not exceed the missing one.
         position: LogPosition,
     },
-    /// A newer epoch is known.
+    /// The sender knows a newer epoch.
     Outdated {
-        /// Of the append.
+        /// The round of the append.
         round: u32,
     },
-    /// Something of the log is damaged, or may have been deleted: the sender has to begin anew.
+    /// Part of the sender's log is damaged or may have been deleted, so the sender must restart its log.
     Damaged {
-        /// Of the last append.
+        /// The round of the last append.
         round: u32,
     },
-    /// Asks for a vote.
+    /// Requests a vote.
     AskVote {
         /// Where the candidate's log ends.
         position: LogPosition,
-        /// False where it only asks whether it would be given one.
+        /// False for a pre-vote.
         is_real: bool,
     },
-    /// Answers that.
+    /// The response to a vote request.
     Voted {
-        /// Whether it is, or would be.
+        /// Whether the vote is granted, or would be for a pre-vote.
         granted: bool,
-        /// As it was asked.
+        /// Copied from the request.
         is_real: bool,
     },
-    /// The leader steps down: the receiver stands for the next epoch at once.
+    /// The leader is stepping down: the receiver must start an election for the next epoch immediately.
     TimeoutNow,
 }
 
@@ -117,12 +117,12 @@ pub enum CopyEntry {
     EpochStart {
         /// The epoch.
         epoch: LeaderEpoch,
-        /// Who votes from then on, by node and copy; none where that stays as it was.
+        /// The voters from this epoch on, as node and replica ID; empty if unchanged.
         voters: Vec<(NodeId, u64)>,
     },
-    /// A batch, which is the next so many bytes of the payload.
+    /// A batch, which takes the next `length` bytes of the payload.
     Batch {
-        /// How many.
+        /// The size of the batch in bytes.
         length: u32,
     },
 }

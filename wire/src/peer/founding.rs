@@ -1,18 +1,18 @@
-//! How nodes become a cluster, and learn which one they are in.
+//! The message with which nodes form a cluster and learn which cluster they belong to.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::ids::NodeId;
 
-/// Body of [`Kind::Standing`](super::Kind::Standing): where a node stands.
+/// Body of [`Kind::Standing`](super::Kind::Standing): a node's cluster membership state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Standing {
-    /// Names the cluster that it is in; none before it ever had a peer.
+    /// The ID of its cluster; `None` if it has never had a peer.
     pub cluster: Option<[u8; 16]>,
-    /// All nodes that it was told of, itself among them, in order.
+    /// All nodes that it was given, including itself, in order.
     pub nodes: Vec<NodeId>,
-    /// Tells its data directory apart from others that the node had.
+    /// Distinguishes its data directory from earlier ones of the same node.
     pub copy: u64,
-    /// It has topics.
+    /// Whether it has topics.
     pub has_data: bool,
 }

@@ -1,26 +1,25 @@
-//! How a connection between nodes begins. These bodies never change, in no version.
+//! The handshake of a connection between nodes. These bodies never change in any version.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::ids::{NodeId, ShardId};
 
-/// Who a shard is.
+/// The identity of a shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Introduction {
-    /// Names the cluster for ever; `None` while its node belongs to none.
+    /// The cluster's permanent ID; `None` while the node belongs to no cluster.
     pub cluster: Option<[u8; 16]>,
     /// Its node.
     pub node: NodeId,
-    /// Names the node's data directory for its whole life: a wiped or replaced disk has another.
+    /// The permanent ID of the node's data directory. A wiped or replaced disk has a different one.
     pub disk: [u8; 16],
-    /// The node's start, which rises with every one of them.
+    /// The node's generation, which increases with every restart.
     pub generation: u32,
     /// The shard.
     pub shard: ShardId,
-    /// Where each shard of the node listens for other nodes, by shard number; to be used with the host that is dialled. There
-    /// are as many as the node has shards.
+    /// The peer port of each of the node's shards, indexed by shard number; to be used with the host that was dialled.
     pub ports: Vec<u16>,
-    /// Software version of the node, for people.
+    /// Human-readable software version of the node.
     pub software: String,
 }
 
@@ -31,60 +30,60 @@ pub struct Hello {
     pub version_min: u16,
     /// Newest protocol version that the sender speaks.
     pub version_max: u16,
-    /// The node that it means to reach.
+    /// The node that the sender intends to reach.
     pub node: NodeId,
-    /// The shard of it.
+    /// The shard on that node.
     pub shard: ShardId,
-    /// Who it is.
+    /// The sender's identity.
     pub from: Introduction,
 }
 
-/// Answer to [`Hello`]: more frames may follow.
+/// Response that accepts a [`Hello`]: more frames may follow.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Welcome {
-    /// The version that is spoken from now on: the newest that both know.
+    /// The negotiated version: the newest that both sides support.
     pub version: u16,
-    /// Who answers.
+    /// The responder's identity.
     pub from: Introduction,
 }
 
-/// Answer to [`Hello`]: the connection ends.
+/// Response that rejects a [`Hello`]: the connection is closed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Refusal {
     /// Number of a [`Reason`].
     pub reason: u16,
-    /// The same for people, with what differs.
+    /// A human-readable reason, including the values that differ.
     pub message: String,
 }
 
-/// Why a node does not talk to another.
+/// The reason a node rejects a connection from another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u16)]
 pub enum Reason {
     /// They have no protocol version in common.
     Version = 1,
-    /// They belong to two clusters.
+    /// They belong to different clusters.
     Cluster = 2,
-    /// Somebody else listens where the node was looked for.
+    /// The listener at this address is not the one that the sender intended to reach.
     SomebodyElse = 3,
     /// Another node has the same id.
     SameNode = 4,
     /// The node is not known here.
     Stranger = 5,
-    /// A later start of the same node is connected.
+    /// A later generation of the same node is connected.
     Outdated = 6,
-    /// Its connection does not prove that it is the node which it says.
+    /// The connection does not prove that the sender is the node it claims to be.
     Unproven = 7,
     /// The node has been decommissioned.
     Dismissed = 8,
-    /// It cannot be let in now, and may ask again.
+    /// The node cannot be admitted now and may retry.
     NotYet = 9,
     /// The process runs on a copy of the data directory of a node that is running.
     Duplicate = 10,
 }
 
 impl Reason {
-    /// All of them.
+    /// Every reason.
     pub const ALL: &'static [Self] = &[
         Self::Version,
         Self::Cluster,
@@ -98,12 +97,12 @@ impl Reason {
         Self::Duplicate,
     ];
 
-    /// The wire form.
+    /// Returns the wire encoding.
     pub const fn number(self) -> u16 {
         self as u16
     }
 
-    /// The reason behind a wire number; `None` for one of a newer version.
+    /// Returns the reason for a wire number, or `None` for a reason of a newer version.
     pub fn from_number(number: u16) -> Option<Self> {
         Self::ALL.iter().copied().find(|reason| reason.number() == number)
     }

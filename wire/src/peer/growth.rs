@@ -1,80 +1,80 @@
-//! Nodes that join a cluster, and partitions that move between them.
+//! Messages for nodes that join a cluster and for partitions that move between nodes.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::ids::{LeaderEpoch, NodeId, PartitionId};
 
-/// Where a node is. Body of [`Kind::Site`](super::Kind::Site), in which a node says so of itself.
+/// The address and rack of a node. Also the body of [`Kind::Site`](super::Kind::Site), in which a node reports its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Site {
-    /// Address or name at which other nodes find it, one with colons in brackets; empty where it does not know.
+    /// The address or name at which other nodes reach it, in brackets if it contains colons; empty if the node does not know it.
     pub host: String,
-    /// At which its first shard listens for them.
+    /// The peer port of its first shard.
     pub port: u16,
-    /// What fails together with it.
+    /// Its rack (failure domain).
     pub rack: Option<String>,
 }
 
-/// Body of [`Kind::Apply`](super::Kind::Apply): first and only frame of a connection whose maker wants to be a member.
+/// Body of [`Kind::Apply`](super::Kind::Apply): the only frame of a connection whose initiator wants to join the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Application {
     /// Newest protocol version that the sender speaks.
     pub version_max: u16,
-    /// The number that it wants; none leaves that to the cluster.
+    /// The node ID that it requests; `None` lets the cluster choose.
     pub node: Option<NodeId>,
-    /// Names its data directory.
+    /// The ID of its data directory.
     pub disk: [u8; 16],
-    /// Where it is.
+    /// Its address and rack.
     pub site: Site,
 }
 
-/// Body of [`Kind::Admitted`](super::Kind::Admitted), which answers that. The connection ends.
+/// Body of [`Kind::Admitted`](super::Kind::Admitted), the response to a join request. The connection is then closed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Admission {
-    /// The number of the new member.
+    /// The new member's node ID.
     pub node: NodeId,
-    /// Names the cluster for ever.
+    /// The cluster's permanent ID.
     pub cluster: [u8; 16],
-    /// The others, with host and port.
+    /// The other members, with host and port.
     pub members: Vec<(NodeId, String, u16)>,
 }
 
-/// Body of [`Kind::DecideLayout`](super::Kind::DecideLayout). The payload is the record of the metadata log that is asked for.
+/// Body of [`Kind::DecideLayout`](super::Kind::DecideLayout). The payload is the requested metadata log record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct DecideLayout {
-    /// Numbers it among those of the sender, with those of [`Decide`](super::Decide).
+    /// The sender's request ID, from the same sequence as those of [`Decide`](super::Decide).
     pub request: u64,
 }
 
-/// Body of [`Kind::Moves`](super::Kind::Moves): how partitions stand that the sender leads and whose voters are to change.
+/// Body of [`Kind::Moves`](super::Kind::Moves): the status of partitions that the sender leads and whose voters are being changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Moves {
-    /// Some of them.
+    /// Reports for some of these partitions.
     pub reports: Vec<MoveReport>,
 }
 
-/// One of them.
+/// The status of one partition move.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct MoveReport {
     /// The partition.
     pub partition: PartitionId,
-    /// Which of its moves.
+    /// The serial number of the partition's move.
     pub serial: u64,
-    /// In which the sender leads.
+    /// The sender's leader epoch.
     pub epoch: LeaderEpoch,
-    /// It could change the voters, if it were permitted to.
+    /// Whether the leader is ready to change the voters and only needs permission.
     pub needs_permit: bool,
-    /// It is committed that those vote who are to.
+    /// Whether the target voter set is committed.
     pub is_done: bool,
-    /// Bytes that the new copies lack; none where that was not looked at.
+    /// Bytes that the new replicas still lack; `None` if this was not measured.
     pub bytes_left: Option<u64>,
-    /// Nodes that are gone, or whose disks are full.
+    /// Nodes that are down or whose disks are full.
     pub waits_for: Vec<NodeId>,
 }
 
 /// Body of [`Kind::GiveWay`](super::Kind::GiveWay).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct GiveWay {
-    /// Partitions that the receiver leads in place of their first copies.
+    /// Partitions that the receiver leads instead of their preferred replicas.
     pub partitions: Vec<PartitionId>,
 }

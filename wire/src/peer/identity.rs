@@ -1,4 +1,4 @@
-//! Which process runs a node. Copies of a data directory have the same node id, disk id and generation, so those cannot tell.
+//! Identifies the process that runs a node. Node ID, disk ID and generation cannot: copies of a data directory share them.
 
 use bytes::Bytes;
 use rkyv::{Archive, Deserialize, Serialize};
@@ -12,7 +12,7 @@ use crate::native::frame;
 pub struct Instance {
     /// Drawn at random for each start; 0 for a release that sends none.
     pub id: u64,
-    /// The host that it listens on for other nodes, an IPv6 address in brackets; empty if it listens on all.
+    /// The host on which it listens for other nodes, in brackets if IPv6; empty if it listens on all addresses.
     pub host: String,
     /// The DNS name that it wants to be known by; empty if it has none.
     pub name: String,
@@ -37,7 +37,7 @@ impl Instance {
     }
 }
 
-/// Body of [`Kind::Identify`](super::Kind::Identify): asks who listens at an address. It is the only request of its connection.
+/// Body of [`Kind::Identify`](super::Kind::Identify): queries which node listens at an address. It is the only request on its connection.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Identify {
     /// The sender.

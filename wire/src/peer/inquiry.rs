@@ -1,4 +1,4 @@
-//! What nodes want to know of each other for those who look after them.
+//! Messages with which nodes collect each other's status for operators.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -9,7 +9,7 @@ use crate::native::hot::ShardHeat;
 /// Body of [`Kind::AskReplicas`](super::Kind::AskReplicas).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct AskReplicas {
-    /// Numbers it among those of the sender.
+    /// The sender's request ID.
     pub request: u64,
     /// The topic.
     pub topic: TopicId,
@@ -18,38 +18,38 @@ pub struct AskReplicas {
 /// Body of [`Kind::Replicas`](super::Kind::Replicas).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Replicas {
-    /// The request.
+    /// The ID of the request.
     pub request: u64,
-    /// Those partitions of the topic that the sender leads.
+    /// The partitions of the topic that the sender leads.
     pub partitions: Vec<PartitionReplicas>,
 }
 
 /// Body of [`Kind::AskHeat`](super::Kind::AskHeat).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct AskHeat {
-    /// Numbers it among those of the sender.
+    /// The sender's request ID.
     pub request: u64,
 }
 
 /// Body of [`Kind::HeatTold`](super::Kind::HeatTold).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct HeatTold {
-    /// The request.
+    /// The ID of the request.
     pub request: u64,
-    /// With all topics and keys: the receiver leaves out what its client may not see.
+    /// The load with all topics and keys. The receiver removes what its client may not see.
     pub heat: ShardHeat,
 }
 
 /// Body of [`Kind::Clock`](super::Kind::Clock).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Clock {
-    /// The time by which the sender dates records.
+    /// The wall-clock time that the sender uses for record timestamps.
     pub wall: TimestampMs,
 }
 
 /// Body of [`Kind::SyncReport`](super::Kind::SyncReport). Every shard sends one each second.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct SyncReport {
-    /// The sender's replicas have caught up and vote, and so do all replicas of the partitions that it leads.
+    /// Whether the sender's replicas, and all replicas of the partitions that it leads, are caught-up voters.
     pub is_in_sync: bool,
 }

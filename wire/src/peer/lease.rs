@@ -1,4 +1,4 @@
-//! Leases on the metadata, and the login mode that each node was started with. Sent between first shards.
+//! Messages for metadata leases and for the authentication mode that each node was started with. Sent between first shards.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -24,7 +24,7 @@ pub struct LeaseGrant {
     pub request: LeaseRequest,
     /// The lease ends this many milliseconds after the request was sent.
     pub valid_ms: u32,
-    /// The controller has granted it, not a node that passes on the rest of its own lease.
+    /// Whether the controller granted the lease, as opposed to a node that passes on the remainder of its own.
     pub is_from_controller: bool,
 }
 

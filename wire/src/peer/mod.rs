@@ -1,28 +1,28 @@
-//! Frames between nodes.
+//! The protocol between nodes.
 //!
-//! Every shard keeps a connection of its own to each shard of other nodes that it has to do with, and talks on that one only: what node A
-//! tells node B goes over A's connection, what B tells A over B's. So a connection begins with [`Hello`] one way and
-//! [`Welcome`] or [`Refusal`] the other way; from then on only its maker speaks, and nothing is answered on it.
+//! Each shard opens its own connection to every remote shard that it works with, and sends only on that connection: messages from node A to
+//! node B use A's connection, and those from B to A use B's. A connection begins with [`Hello`] from the initiator and [`Welcome`] or
+//! [`Refusal`] in return. After that only the initiator sends.
 //!
-//! A frame is a [native one](crate::native::frame): the same head, an archived body that is read in place, and behind it
-//! record batches as they are, so that they are sent as slices and never copied. Its `api` is a [`Kind`], whose numbers begin
-//! where those of clients never get. The head's checksum covers the body and not the payload: a batch's own covers all of it
-//! but its first 16 bytes (offset, length, leader epoch), so a body says what of these the receiver relies on.
+//! A frame is a [native one](crate::native::frame): the same header, an archived body that is read in place, and then raw record batches,
+//! which are sent as slices and never copied. Its `api` is a [`Kind`], whose numbers start above the range of client APIs. The header's
+//! checksum covers the body but not the payload. A batch's own checksum omits its first 16 bytes (offset, length, leader epoch), so the
+//! body repeats those that the receiver relies on.
 //!
-//! # How it grows
+//! # Protocol evolution
 //!
-//! Nodes of two versions work together while a cluster is upgraded, so what one of them sends the other has to read.
+//! Nodes of two versions work together during an upgrade, so each must be able to read what the other sends.
 //!
-//! - **A body never changes**, not even by a field at its end: an archived struct is found from the end of its bytes.
-//! - What has to say more gets **a new kind** with a new body, and the next number as [`VERSION`]; [`Kind::since`] says so.
-//! - Hello names the versions that its sender speaks, the answer the newest that both do. To a node that was welcomed with a
-//!   lower version than a kind's own, its sender sends the kind that went before.
-//! - [`VERSION_MIN`] rises, and kinds that only lower versions need go, when no node is left that could send them: two
-//!   releases later at the earliest.
-//! - The three kinds of the greeting are for ever. What else two nodes have to know of each other before they work together is
-//!   a frame of its own behind them, or, like [`Instance`], a payload that older releases ignore.
-//! - A kind that the receiver does not know is passed over.
-//! - What the metadata log says in a new way gets a version as well: only when every member speaks it is such a record written.
+//! - **A body never changes**, not even by appending a field: an archived struct is located from the end of its bytes.
+//! - A message that needs more fields gets **a new kind** with a new body, and [`VERSION`] is incremented; [`Kind::since`] records this.
+//! - Hello lists the versions that its sender supports, and the response names the newest common one. If that is older than a kind's
+//!   version, the sender uses the kind's predecessor.
+//! - [`VERSION_MIN`] is raised, and kinds needed only by lower versions are removed, once no node could still send them: two releases later
+//!   at the earliest.
+//! - The three handshake kinds never change. Anything else that two nodes must exchange before they work together goes in a separate frame
+//!   after the handshake or, like [`Instance`], in a payload that older releases ignore.
+//! - A receiver skips kinds that it does not know.
+//! - A new record format in the metadata log also gets a version. Such a record is written only once every member supports it.
 
 mod clients;
 mod copies;
@@ -60,48 +60,48 @@ pub use self::transactions::{
 use crate::ids::{NodeId, ShardId};
 use crate::native::frame::{self, Body};
 
-/// The newest version that this code speaks.
+/// The newest protocol version that this code supports.
 pub const VERSION: u16 = 13;
-/// The oldest.
+/// The oldest protocol version that this code supports.
 pub const VERSION_MIN: u16 = 1;
-/// The first that reads changes of single consumer groups' settings in the metadata log.
+/// The first version that reads per-group setting changes in the metadata log.
 pub const GROUP_SETTINGS_VERSION: u16 = 2;
-/// The first that remembers how far the disks of other nodes have come.
+/// The first version that tracks the disk progress of other nodes.
 pub const DISK_PROGRESS_VERSION: u16 = 3;
-/// The first that tells what carries out its IO.
+/// The first version that reports its IO driver.
 pub const DRIVER_VERSION: u16 = 4;
-/// The first that reads records of the metadata log that have a kind and a version of their own.
+/// The first version that reads metadata log records with their own kind and version.
 pub const METADATA_KINDS_VERSION: u16 = 5;
-/// The first that tells where Kafka clients reach it with TLS.
+/// The first version that reports its TLS address for Kafka clients.
 pub const KAFKA_TLS_VERSION: u16 = 6;
 
-/// The first that has users and permissions.
+/// The first version with users and ACLs.
 pub const USERS_VERSION: u16 = 6;
-/// The first that has quotas.
+/// The first version with quotas.
 pub const QUOTAS_VERSION: u16 = 7;
-/// The first in which nodes join and leave, and partitions move.
+/// The first version in which nodes can join and leave, and partitions can move.
 pub const LAYOUT_VERSION: u16 = 8;
-/// The first that has transactions.
+/// The first version with transactions.
 pub const TRANSACTIONS_VERSION: u16 = 9;
-/// From this version on two shards are connected only if they can have a partition in common, or one is the first of its node. With older
-/// nodes all are.
+/// From this version on, two shards connect only if they can have a partition in common or one is the first shard of its node. With older
+/// nodes, all shards connect.
 pub const FEW_LINKS_VERSION: u16 = 10;
-/// The first that tells of hot partitions.
+/// The first version that reports hot partitions.
 pub const HEAT_VERSION: u16 = 11;
-/// The first that slows down producers for the hot partitions of other nodes.
+/// The first version that throttles producers for the hot partitions of other nodes.
 pub const PACE_VERSION: u16 = 12;
-/// The first that reads level 6 of the metadata log, in which the cluster records whether it requires logins.
+/// The first version that reads level 6 of the metadata log, in which the cluster records whether it requires authentication.
 pub const SAFEGUARDS_VERSION: u16 = 13;
 
-/// The first number of a kind: APIs of clients are counted from 0.
+/// The lowest number of a kind. Client APIs are numbered from 0.
 const KINDS_FROM: u16 = 0x8000;
 
-/// A shard of a node: one end of such connections.
+/// A shard of a node: one end of a peer connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Peer {
     /// The node.
     pub node: NodeId,
-    /// The shard of it.
+    /// The shard on that node.
     pub shard: ShardId,
 }
 
@@ -111,101 +111,101 @@ impl fmt::Display for Peer {
     }
 }
 
-/// What a frame is for.
+/// The type of a peer frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(u16)]
 pub enum Kind {
-    /// First frame of a connection, from its maker: [`Hello`].
+    /// First frame of a connection, from the initiator: [`Hello`].
     Hello = KINDS_FROM,
-    /// Its answer: [`Welcome`].
+    /// Accepts the connection: [`Welcome`].
     Welcome = KINDS_FROM + 1,
-    /// Its answer to whom it does not talk to: [`Refusal`].
+    /// Rejects the connection: [`Refusal`].
     Refusal = KINDS_FROM + 2,
-    /// The sender is there and has nothing else to say; its body is `()`.
+    /// A keepalive; its body is `()`.
     Alive = KINDS_FROM + 3,
-    /// What copies of partitions tell each other: [`Copies`].
+    /// Replication messages between replicas: [`Copies`].
     Copies = KINDS_FROM + 4,
-    /// Where the sender stands: [`Standing`].
+    /// The sender's cluster membership state: [`Standing`].
     Standing = KINDS_FROM + 5,
     /// A batch for a partition that the receiver leads: [`ProduceOn`].
     Produce = KINDS_FROM + 6,
-    /// What became of it: [`ProducedOn`].
+    /// The result of a forwarded batch: [`ProducedOn`].
     Produced = KINDS_FROM + 7,
-    /// Something for the controller to decide on: [`Decide`].
+    /// A request to the controller: [`Decide`].
     Decide = KINDS_FROM + 8,
-    /// What it decided: [`DecidedOn`].
+    /// The controller's response: [`DecidedOn`].
     Decided = KINDS_FROM + 9,
-    /// Looks for an offset in a partition of the receiver: [`FindOn`].
+    /// Looks up an offset in a partition of the receiver: [`FindOn`].
     Find = KINDS_FROM + 10,
-    /// What was found: [`FoundOn`].
+    /// The result of an offset lookup: [`FoundOn`].
     Found = KINDS_FROM + 11,
     /// Reads a partition of the receiver: [`ReadOn`].
     Read = KINDS_FROM + 12,
-    /// What was read: [`RecordsOn`].
+    /// The result of a read: [`RecordsOn`].
     Records = KINDS_FROM + 13,
-    /// Asks how the replicas of a topic stand that the receiver leads: [`AskReplicas`].
+    /// Requests the replica status of a topic's partitions that the receiver leads: [`AskReplicas`].
     AskReplicas = KINDS_FROM + 14,
-    /// Answers that: [`Replicas`].
+    /// The replica status response: [`Replicas`].
     Replicas = KINDS_FROM + 15,
     /// The time on the sender's clock: [`Clock`].
     Clock = KINDS_FROM + 16,
     /// Where Kafka clients reach the sender: [`Listens`].
     Listens = KINDS_FROM + 17,
-    /// What the sender leads, for who has no copy of it: [`Leads`].
+    /// The partitions that the sender leads, for nodes without a replica of them: [`Leads`].
     Leads = KINDS_FROM + 18,
     /// A client's request about a group that the receiver coordinates: [`AskGroup`].
     AskGroup = KINDS_FROM + 19,
-    /// Answers that: [`GroupAnswered`].
+    /// The response to a forwarded group request: [`GroupAnswered`].
     GroupAnswered = KINDS_FROM + 20,
-    /// Up to where all copies hold partitions that the sender leads: [`Held`].
+    /// The offsets up to which all replicas have stored the partitions that the sender leads: [`Held`].
     Held = KINDS_FROM + 21,
     /// Where native clients reach each shard of the sender: [`ShardPorts`].
     ShardPorts = KINDS_FROM + 22,
-    /// The sender's disk has no room for records; its body is `()`.
+    /// The sender's disk has no space for records; its body is `()`.
     DiskFull = KINDS_FROM + 23,
-    /// The cluster has gone on without the sender's data directory; its body is `()`.
+    /// The cluster has continued without the sender's data directory; its body is `()`.
     GivenUp = KINDS_FROM + 24,
-    /// How far the sender's disk has come: [`DiskProgress`].
+    /// The progress of the sender's disk: [`DiskProgress`].
     Reached = KINDS_FROM + 25,
-    /// How far the disk of a node had come when the sender last heard of it: [`DiskProgress`]. First on a connection, of the receiver.
+    /// The last disk progress of a node that the sender knows: [`DiskProgress`]. The first one on a connection is about the receiver.
     Remembered = KINDS_FROM + 26,
-    /// What carries out the IO of the sender: [`RunsOn`].
+    /// The sender's IO driver: [`RunsOn`].
     RunsOn = KINDS_FROM + 27,
     /// Where Kafka clients reach the sender with TLS: [`Listens`].
     ListensTls = KINDS_FROM + 28,
-    /// What is to become of a user, for the controller to decide on: [`DecideUser`]. Answered like [`Decide`](Self::Decide).
+    /// A user change for the controller: [`DecideUser`]. The response is as for [`Decide`](Self::Decide).
     DecideUser = KINDS_FROM + 29,
-    /// What is to become of permissions, for the controller to decide on: [`DecideAcls`]. Answered like [`Decide`](Self::Decide).
+    /// An ACL change for the controller: [`DecideAcls`]. The response is as for [`Decide`](Self::Decide).
     DecideAcls = KINDS_FROM + 30,
-    /// What is to become of quotas, for the controller to decide on: [`DecideQuota`]. Answered like [`Decide`](Self::Decide).
+    /// A quota change for the controller: [`DecideQuota`]. The response is as for [`Decide`](Self::Decide).
     DecideQuota = KINDS_FROM + 31,
-    /// In place of [`Hello`](Self::Hello), from a node that wants to be a member: [`Application`].
+    /// Sent instead of [`Hello`](Self::Hello) by a node that wants to join the cluster: [`Application`].
     Apply = KINDS_FROM + 32,
-    /// Its answer, unless that is a [`Refusal`](Self::Refusal): [`Admission`].
+    /// Accepts a join request: [`Admission`]. A rejection is a [`Refusal`](Self::Refusal).
     Admitted = KINDS_FROM + 33,
-    /// Where the sender is: [`Site`].
+    /// The sender's address and rack: [`Site`].
     Site = KINDS_FROM + 34,
-    /// A change of nodes or places, for the controller to decide on: [`DecideLayout`]. Answered like [`Decide`](Self::Decide).
+    /// A membership or placement change for the controller: [`DecideLayout`]. The response is as for [`Decide`](Self::Decide).
     DecideLayout = KINDS_FROM + 35,
-    /// How moves stand that the sender leads: [`Moves`].
+    /// The progress of moves of partitions that the sender leads: [`Moves`].
     Moves = KINDS_FROM + 36,
-    /// The receiver is to let others lead: [`GiveWay`].
+    /// Requests that the receiver transfer leadership of some partitions: [`GiveWay`].
     GiveWay = KINDS_FROM + 37,
-    /// People accept that disks are lost for good; its body is `()`.
+    /// An operator has accepted the permanent loss of disks; its body is `()`.
     AcceptLoss = KINDS_FROM + 38,
-    /// Something about a transaction, for the leader of a partition: [`AskTransaction`].
+    /// A transaction request for the leader of a partition: [`AskTransaction`].
     AskTransaction = KINDS_FROM + 39,
-    /// Answers that: [`TransactionAnswered`].
+    /// The response to a transaction request: [`TransactionAnswered`].
     TransactionAnswered = KINDS_FROM + 40,
-    /// Asks which partitions take most of the receiver's work: [`AskHeat`].
+    /// Requests the partitions that cause most of the receiver's load: [`AskHeat`].
     AskHeat = KINDS_FROM + 41,
-    /// Answers that: [`HeatTold`].
+    /// The response with those partitions: [`HeatTold`].
     HeatTold = KINDS_FROM + 42,
-    /// How much the receiver may send on for the sender's hot partitions: [`PaceTold`].
+    /// The rate at which the receiver may forward batches to the sender's hot partitions: [`PaceTold`].
     PaceTold = KINDS_FROM + 43,
     /// Whether the sender's partitions are in sync: [`SyncReport`].
     SyncReport = KINDS_FROM + 44,
-    /// In place of [`Hello`](Self::Hello), asks who listens at an address: [`Identify`].
+    /// Sent instead of [`Hello`](Self::Hello) to find out which node listens at an address: [`Identify`].
     Identify = KINDS_FROM + 45,
     /// Its response: [`Identity`].
     Identity = KINDS_FROM + 46,
@@ -213,7 +213,7 @@ pub enum Kind {
     LeaseRequest = KINDS_FROM + 47,
     /// Grants it: [`LeaseGrant`].
     LeaseGrant = KINDS_FROM + 48,
-    /// The login mode that the sender was started with: [`AuthMode`].
+    /// The authentication mode that the sender was started with: [`AuthMode`].
     AuthMode = KINDS_FROM + 49,
 }
 
@@ -272,17 +272,17 @@ impl Kind {
         Self::AuthMode,
     ];
 
-    /// The wire form.
+    /// Returns the wire encoding.
     pub const fn number(self) -> u16 {
         self as u16
     }
 
-    /// The kind behind a wire number; `None` for one of a newer version.
+    /// Returns the kind for a wire number, or `None` for a kind of a newer version.
     pub fn from_number(number: u16) -> Option<Self> {
         Self::ALL.get(usize::from(number.checked_sub(KINDS_FROM)?)).copied()
     }
 
-    /// Whether it belongs to the beginning of a connection, and to nothing else.
+    /// Returns whether this kind is valid only in the handshake of a connection.
     pub const fn is_greeting(self) -> bool {
         matches!(
             self,
@@ -296,7 +296,7 @@ impl Kind {
         )
     }
 
-    /// Whether it answers what its receiver has asked.
+    /// Returns whether this kind is a response to a request from its receiver.
     pub const fn is_answer(self) -> bool {
         matches!(
             self,
@@ -311,7 +311,7 @@ impl Kind {
         )
     }
 
-    /// The first protocol version that has it.
+    /// Returns the first protocol version that has this kind.
     pub const fn since(self) -> u16 {
         match self {
             Self::Reached | Self::Remembered => DISK_PROGRESS_VERSION,
@@ -338,14 +338,14 @@ impl Kind {
     }
 }
 
-/// A frame with `body`, and behind it `payload`: batches, or pieces of them, as they lie in memory.
+/// Encodes a frame with `body`, followed by `payload`: batches or slices of batches, which are not copied.
 ///
 /// # Panics
-/// When the payload is 4 GiB or more, far above what any receiver takes.
+/// Panics if the payload is 4 GiB or more, far above what any receiver accepts.
 pub fn encode<T: Body>(kind: Kind, body: &T, payload: impl IntoIterator<Item = Bytes>) -> Vec<Bytes> {
     let payload = payload.into_iter();
     let mut segments = Vec::with_capacity(1 + payload.size_hint().1.unwrap_or(0));
-    // The head comes here: it tells how much follows.
+    // Placeholder for the header, which needs the payload length.
     segments.push(Bytes::new());
     segments.extend(payload.filter(|segment| !segment.is_empty()));
     let payload_length: usize = segments.iter().map(Bytes::len).sum();

@@ -1,23 +1,23 @@
-//! How far the disk of a node has come, so that an older copy of it is told from the one that the others know.
+//! Reports the progress of a node's disk, so that a stale copy of its data directory can be detected.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::ids::{NodeId, ShardId};
 
-/// Body of [`Kind::Reached`](super::Kind::Reached), from the node itself, and of [`Kind::Remembered`](super::Kind::Remembered), from
-/// others. Of generation 0 where nothing is remembered.
+/// Body of [`Kind::Reached`](super::Kind::Reached), sent by the node itself, and of [`Kind::Remembered`](super::Kind::Remembered), sent by
+/// other nodes. The generation is 0 if the sender has no record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct DiskProgress {
-    /// The node that has it.
+    /// The node that owns the disk.
     pub node: NodeId,
-    /// Names the data directory.
+    /// The ID of the data directory.
     pub disk: [u8; 16],
-    /// The node's newest start on it.
+    /// The node's newest generation on this disk.
     pub generation: u32,
-    /// Tells this start from another one with the same number: an older copy counts on from where it was.
+    /// Distinguishes this run from another with the same generation, since a stale copy resumes counting from its old value.
     pub start: u64,
-    /// The last group of logs of that start that was durable, by shard.
+    /// For each shard, the last durable commit group of that run's log.
     pub logs: Vec<(ShardId, u64)>,
-    /// What is there was found to be an older copy.
+    /// Whether the data directory was found to be a stale copy.
     pub is_set_back: bool,
 }

@@ -1,4 +1,4 @@
-//! Requests that one node sends on to another, which leads what they are about.
+//! Requests that a node forwards to the node that leads their subject, and the responses.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -11,48 +11,48 @@ use crate::native::users::AlterUserRequest;
 /// Body of [`Kind::Produce`](super::Kind::Produce); the batch is the payload.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct ProduceOn {
-    /// Numbers it among those of the sender.
+    /// The sender's request ID.
     pub request: u64,
     /// The partition.
     pub partition: PartitionId,
-    /// Answered when the leader has it, not when a majority has.
+    /// Whether to respond once the leader has the batch, without waiting for a majority.
     pub leader_only: bool,
 }
 
 /// Body of [`Kind::Produced`](super::Kind::Produced).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct ProducedOn {
-    /// The request.
+    /// The ID of the request.
     pub request: u64,
     /// [`ErrorCode`](crate::native::errors::ErrorCode) number; the rest is empty unless 0.
     pub error: u16,
-    /// More, for people.
+    /// Human-readable details of the error.
     pub message: Option<String>,
-    /// Too few copies keep up, or have it.
+    /// Whether too few replicas are in sync or have the batch.
     pub lacks_copies: bool,
-    /// Offset of its first record.
+    /// Offset of the batch's first record.
     pub base_offset: Offset,
     /// First offset that is still stored.
     pub log_start: Offset,
-    /// An earlier attempt had put it there.
+    /// Whether an earlier attempt had already stored the batch.
     pub duplicate: bool,
-    /// The time that its records were given; -1 if they kept their own.
+    /// The timestamp assigned to the records; -1 if they kept their own.
     pub append_time: TimestampMs,
 }
 
-/// Body of [`Kind::PaceTold`](super::Kind::PaceTold). It takes the place of the sender's last one, and holds for five seconds.
+/// Body of [`Kind::PaceTold`](super::Kind::PaceTold). It replaces the sender's previous one and is valid for five seconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct PaceTold {
-    /// Those whose producers are to wait; none when that is over.
+    /// The partitions whose producers must be throttled; empty when throttling ends.
     pub partitions: Vec<PartitionId>,
-    /// What each shard of the receiver's node may let through for all of them together. A batch counts as its bytes and 4 KiB.
+    /// The total rate that each shard of the receiving node may forward to these partitions. A batch costs its size plus 4 KiB.
     pub work_per_second: u64,
 }
 
-/// Body of [`Kind::Find`](super::Kind::Find): looks for an offset in a partition that the receiver leads or has a copy of.
+/// Body of [`Kind::Find`](super::Kind::Find): looks up an offset in a partition that the receiver leads or has a replica of.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct FindOn {
-    /// Numbers it among those of the sender.
+    /// The sender's request ID.
     pub request: u64,
     /// The partition.
     pub partition: PartitionId,
@@ -62,7 +62,7 @@ pub struct FindOn {
     pub sought: Sought,
 }
 
-/// A place in a partition.
+/// The target of an offset lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub enum Sought {
     /// The high watermark, which only the leader knows for certain.
@@ -71,7 +71,7 @@ pub enum Sought {
     Start,
     /// The first record at or after this time.
     Time(TimestampMs),
-    /// The first record with the latest time of all.
+    /// The first record with the largest timestamp.
     LatestTime,
     /// Where this leader epoch ends.
     EpochEnd(LeaderEpoch),
@@ -82,29 +82,29 @@ pub enum Sought {
 /// Body of [`Kind::Found`](super::Kind::Found).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct FoundOn {
-    /// The request.
+    /// The ID of the request.
     pub request: u64,
     /// [`ErrorCode`](crate::native::errors::ErrorCode) number; the rest is empty unless 0.
     pub error: u16,
-    /// The offset; -1 when no record is that late.
+    /// The offset; -1 if no record is at or after the timestamp.
     pub offset: Offset,
-    /// That record's time; -1 for the ends or when there is none.
+    /// That record's timestamp; -1 for the start or end, or if there is no record.
     pub timestamp: TimestampMs,
     /// Leader epoch of that offset; -1 when there is none.
     pub leader_epoch: LeaderEpoch,
 }
 
-/// Body of [`Kind::Read`](super::Kind::Read): reads a partition of which the sender has no copy, or waits until more
-/// of one is committed that it follows.
+/// Body of [`Kind::Read`](super::Kind::Read): reads a partition of which the sender has no replica, or waits for more records to be
+/// committed in one that it follows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct ReadOn {
-    /// Numbers it among those of the sender.
+    /// The sender's request ID.
     pub request: u64,
     /// The partition.
     pub partition: PartitionId,
-    /// The first offset wanted; the batch that holds it is given whole.
+    /// The first offset to read; the batch that contains it is returned whole.
     pub offset: Offset,
-    /// No more bytes than that, but one batch if there is one; with 0 only the answer's marks are wanted.
+    /// Size limit; at least one batch is returned if available. 0 requests only the high watermark and log start.
     pub bytes_max: u32,
     /// The leader epoch that the client knows; -1 if none.
     pub leader_epoch: LeaderEpoch,
@@ -115,108 +115,108 @@ pub struct ReadOn {
 /// Body of [`Kind::Records`](super::Kind::Records); whole batches are the payload.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct RecordsOn {
-    /// The request.
+    /// The ID of the request.
     pub request: u64,
     /// [`ErrorCode`](crate::native::errors::ErrorCode) number.
     pub error: u16,
-    /// Records below this offset are committed; -1 where that is unknown.
+    /// Records below this offset are committed; -1 if unknown.
     pub high_watermark: Offset,
-    /// First offset that is still stored; -1 where that is unknown.
+    /// First offset that is still stored; -1 if unknown.
     pub log_start: Offset,
 }
 
-/// Body of [`Kind::AskGroup`](super::Kind::AskGroup): a request of the native protocol, whose body is the payload. Clients and
-/// brokers of different versions understand it already, so nodes do.
+/// Body of [`Kind::AskGroup`](super::Kind::AskGroup): a forwarded native request, whose body is the payload. That protocol is already
+/// compatible across versions, so nodes reuse it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct AskGroup {
-    /// Numbers it among those of the sender.
+    /// The sender's request ID.
     pub request: u64,
     /// Number of its [`Api`](crate::native::frame::Api).
     pub api: u16,
-    /// The client's own number for it.
+    /// The client's correlation ID.
     pub correlation: u32,
 }
 
-/// Body of [`Kind::GroupAnswered`](super::Kind::GroupAnswered). The payload is the frame for the client; nothing where there is
-/// none to be had.
+/// Body of [`Kind::GroupAnswered`](super::Kind::GroupAnswered). The payload is the response frame for the client, or empty if no response
+/// is available.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct GroupAnswered {
-    /// The request.
+    /// The ID of the request.
     pub request: u64,
 }
 
 /// Body of [`Kind::Decide`](super::Kind::Decide): to the controller.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Decide {
-    /// Numbers it among those of the sender.
+    /// The sender's request ID.
     pub request: u64,
-    /// What to decide on.
+    /// The requested change.
     pub question: Question,
 }
 
 /// Body of [`Kind::DecideUser`](super::Kind::DecideUser): to the controller.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct DecideUser {
-    /// Numbers it among those of the sender, with those of [`Decide`].
+    /// The sender's request ID, from the same sequence as those of [`Decide`].
     pub request: u64,
-    /// What is to become of the user.
+    /// The requested change to the user.
     pub user: AlterUserRequest,
-    /// Bytes that nobody can guess, for whatever that needs.
+    /// Unpredictable random bytes, in case the change needs them.
     pub chance: Vec<u8>,
 }
 
 /// Body of [`Kind::DecideAcls`](super::Kind::DecideAcls): to the controller.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct DecideAcls {
-    /// Numbers it among those of the sender, with those of [`Decide`].
+    /// The sender's request ID, from the same sequence as those of [`Decide`].
     pub request: u64,
-    /// What is to become of permissions.
+    /// The requested ACL changes.
     pub acls: AlterAclsRequest,
 }
 
 /// Body of [`Kind::DecideQuota`](super::Kind::DecideQuota): to the controller.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct DecideQuota {
-    /// Numbers it among those of the sender, with those of [`Decide`].
+    /// The sender's request ID, from the same sequence as those of [`Decide`].
     pub request: u64,
-    /// What is to become of quotas.
+    /// The requested quota changes.
     pub quota: QuotaEntry,
 }
 
-/// What the controller decides on.
+/// A request to the controller.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub enum Question {
     /// Create a topic.
     Create {
         /// Its name.
         name: String,
-        /// Partitions.
+        /// The number of partitions.
         partitions: u32,
-        /// Replicas a partition; 0 for the default.
+        /// Replicas per partition; 0 for the default.
         replication_factor: u16,
         /// Settings that differ from the defaults.
         configs: Vec<ConfigEntry>,
-        /// Only say whether it would be created.
+        /// Whether to validate the request without creating the topic.
         validate_only: bool,
     },
     /// Change a topic's settings.
     Alter {
         /// Its name.
         name: String,
-        /// To be set.
+        /// Settings to set.
         set: Vec<ConfigEntry>,
-        /// To be put back to their defaults.
+        /// Settings to reset to their defaults.
         unset: Vec<String>,
-        /// Lists that are to have other values.
+        /// Changes to list-valued settings.
         lists: Vec<ListChange>,
-        /// Settings that are not named go back to their defaults.
+        /// Whether settings that are not listed are reset to their defaults.
         replaces_all: bool,
     },
-    /// Raise a topic's partitions.
+    /// Increase a topic's partition count.
     AddPartitions {
         /// Its name.
         name: String,
-        /// How many it shall have.
+        /// The new number of partitions.
         partitions: u32,
     },
     /// Delete a topic.
@@ -224,12 +224,12 @@ pub enum Question {
         /// Its name.
         name: String,
     },
-    /// Set producer ids aside.
+    /// Reserve producer IDs.
     ProducerIds {
-        /// How many.
+        /// The number of IDs.
         count: u32,
     },
-    /// Delete a topic, and no other that has its name by now.
+    /// Delete a topic by ID, so that a newer topic with the same name is not affected.
     DeleteById {
         /// Its name.
         name: String,
@@ -238,26 +238,25 @@ pub enum Question {
     },
 }
 
-/// What is to become of a setting that is a list. What that means for its value depends on those who change it at the same time, so
-/// the controller works it out.
+/// A change to a list-valued setting. The resulting value depends on concurrent changes, so the controller computes it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct ListChange {
     /// Its key.
     pub key: String,
-    /// What it is where the topic has not set it.
+    /// The value to start from if the topic has not set one.
     pub default: String,
-    /// Values with commas in between.
+    /// Comma-separated values.
     pub values: String,
-    /// They are added; else they are taken out.
+    /// Whether to add the values or remove them.
     pub adds: bool,
 }
 
 /// Body of [`Kind::Decided`](super::Kind::Decided).
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct DecidedOn {
-    /// The request.
+    /// The ID of the request.
     pub request: u64,
-    /// The metadata that the decision is part of ends here: the receiver answers when it has as much.
+    /// The end offset of the metadata that contains the decision. The receiver responds once it has reached that offset.
     pub metadata: Offset,
     /// The decision.
     pub outcome: Outcome,
@@ -266,15 +265,15 @@ pub struct DecidedOn {
 /// What the controller decided.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub enum Outcome {
-    /// The topic is as asked for.
+    /// The topic is in the requested state.
     Topic(TopicId),
-    /// The topic is gone.
+    /// The topic was deleted.
     Deleted(TopicId),
-    /// These producer ids are the asker's: the first, and the one behind the last.
+    /// The producer IDs reserved for the requester, as a half-open range.
     ProducerIds(i64, i64),
-    /// Nothing stands in the way.
+    /// The request is valid.
     Valid,
-    /// Nothing was decided.
+    /// The request was rejected.
     Refused {
         /// [`ErrorCode`](crate::native::errors::ErrorCode) number.
         code: u16,

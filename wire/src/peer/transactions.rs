@@ -1,4 +1,4 @@
-//! What coordinators of transactions and leaders of partitions are asked, by shards of the same node or of another one.
+//! Requests to transaction coordinators and partition leaders from shards of the same or another node.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -9,73 +9,73 @@ use crate::native::transactions::{
     AbortTarget, Incarnation, TransactionDescription, TransactionErrorCode, TransactionTopic,
 };
 
-/// Something for whoever leads a partition. A batch may follow.
+/// A transaction request for the leader of a partition. A batch may follow as the payload.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct AskTransaction {
-    /// Numbers it among the sender's.
+    /// The sender's request ID.
     pub request: u64,
     /// The partition.
     pub partition: PartitionId,
-    /// What is asked.
+    /// The requested operation.
     pub question: TransactionQuestion,
 }
 
-/// Answers [`AskTransaction`].
+/// Response to [`AskTransaction`].
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct TransactionAnswered {
-    /// The request.
+    /// The ID of the request.
     pub request: u64,
-    /// The answer.
+    /// The result.
     pub answer: TransactionAnswer,
 }
 
-/// What is asked.
+/// The operation of a transaction request.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub enum TransactionQuestion {
-    /// Of a coordinator, about one transactional id.
+    /// To a coordinator: an action on one transactional ID.
     About(String, TransactionWish),
-    /// Of a coordinator: its ids.
+    /// To a coordinator: list its transactional IDs.
     List {
-        /// Only those whose transactions have not ended everywhere.
+        /// Lists only IDs whose transactions have not ended in all partitions.
         only_open: bool,
     },
-    /// Of a leader: end a transaction in the partition.
+    /// To a leader: write the marker that ends a transaction in the partition.
     Mark(Marker),
-    /// Of a leader: append the batch that follows to the transaction of this id.
+    /// To a leader: append the batch in the payload to the transaction of this ID.
     Append(String),
 }
 
-/// What is wanted of a transactional id.
+/// An action on a transactional ID.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub enum TransactionWish {
-    /// A producer takes it over.
+    /// A producer takes over the ID.
     Init {
         /// A transaction that is open for longer is aborted.
         timeout_ms: u32,
-        /// Who the producer has been, if it goes on.
+        /// The producer's previous ID and epoch, if it is continuing.
         held: Option<Incarnation>,
     },
-    /// Partitions belong to the open transaction, which begins with the first.
+    /// Adds partitions to the open transaction; the first one begins a transaction.
     Enrol {
-        /// Who says so.
+        /// The requesting producer.
         holder: Incarnation,
-        /// Which ones.
+        /// The partitions to add.
         topics: Vec<TransactionTopic>,
-        /// It is only asked whether they do.
+        /// Whether to only verify that the partitions belong to the transaction.
         only_checks: bool,
     },
-    /// The open transaction ends.
+    /// Ends the open transaction.
     End {
-        /// Who says so.
+        /// The requesting producer.
         holder: Incarnation,
-        /// Whether its records count.
+        /// Whether to commit rather than abort.
         commits: bool,
-        /// The next one has another epoch (KIP-890).
+        /// Whether to bump the epoch for the next transaction (KIP-890).
         raises_epoch: bool,
     },
     /// An operator aborts whichever transaction is open.
     Abort,
-    /// Somebody wants to know of it.
+    /// Describes the transactional ID.
     Describe,
     /// An operator aborts this transaction and no other. Sent from [`SAFEGUARDS_VERSION`](super::SAFEGUARDS_VERSION) on.
     AbortOnly(AbortTarget),
@@ -84,20 +84,20 @@ pub enum TransactionWish {
 // Older nodes read the variants that they know only while the archived size stays the same.
 const _: () = assert!(size_of::<ArchivedTransactionWish>() == 20);
 
-/// What is answered.
+/// The result of a transaction request.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub enum TransactionAnswer {
-    /// It is done, and that is who holds the id from now on.
+    /// Success, with the producer ID and epoch that hold the transactional ID from now on.
     Holder(Incarnation),
-    /// The partitions belong to the open transaction, as the log says there.
+    /// The partitions belong to the open transaction, as recorded at this position of the coordinator's log.
     Enrolled(CoordinatorPosition),
-    /// The ids.
+    /// The descriptions of the transactional IDs.
     Described(Vec<TransactionDescription>),
     /// The marker is committed.
     Marked,
-    /// The batch is, at this offset.
+    /// The batch is committed at this offset.
     Appended(Offset),
-    /// Why not, and more of that for people.
+    /// The request was rejected, with optional human-readable details.
     Refused(TransactionErrorCode, Option<String>),
 }
 
@@ -107,12 +107,12 @@ impl From<TransactionErrorCode> for TransactionAnswer {
     }
 }
 
-/// What follows [`AskGroup`](super::AskGroup) in place of a client's request to commit offsets with a transaction.
+/// The payload of [`AskGroup`](super::AskGroup) that replaces a client's request to commit offsets in a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct EnrolledCommit {
-    /// Whose transaction.
+    /// The transaction's producer.
     pub holder: Incarnation,
-    /// Where its coordinator has said that the group's partition belongs to it.
+    /// The position at which the coordinator recorded that the group's partition belongs to the transaction.
     pub enrolled: CoordinatorPosition,
     /// The offsets.
     pub commit: CommitOffsetsRequest,

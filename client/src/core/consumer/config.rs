@@ -1,17 +1,17 @@
-//! What the user of a consumer decides.
+//! The settings of a consumer.
 
 use core::time::Duration;
 
-/// How a consumer fetches ahead and waits.
+/// A consumer's prefetch and wait settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerConfig {
-    /// What may be held fetched and not yet taken, over all partitions. Exceeded by at most one batch a shard. Default: 16 MiB.
+    /// Maximum bytes fetched but not yet taken, over all partitions. May be exceeded by one batch per shard. Default: 16 MiB.
     pub prefetch_bytes_max: u32,
-    /// How long the broker waits for `fetch_bytes_min` before it answers. What is assigned, sought or resumed meanwhile
-    /// on the same shard is fetched after that answer. Default: 500 ms.
+    /// How long the broker waits for `fetch_bytes_min` before it responds. An assign, seek or resume on the same shard in the meantime
+    /// takes effect after that response. Default: 500 ms.
     pub fetch_wait: Duration,
-    /// The broker answers as soon as it has that much, or as much as it gives at once: 256 KiB to a new connection, and
-    /// more with every answer taken. Default: 1.
+    /// The broker responds as soon as it has this many bytes, or as many as it returns at once: 256 KiB on a new connection, and more with
+    /// every response that is read. Default: 1.
     pub fetch_bytes_min: u32,
     /// The largest decompressed batch accepted. Default: 64 MiB.
     pub decompressed_bytes_max: usize,

@@ -1,5 +1,5 @@
-//! Which partitions may be fetched, by the shard that owns them. That is looked at with every wake-up, so what has not changed costs
-//! nothing, however many partitions are read.
+//! Tracks which partitions are ready to fetch, grouped by owning shard. This is checked on every wake-up, so unchanged partitions cost
+//! nothing, however many are read.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,31 +8,31 @@ use ringmain_wire::ids::PartitionId;
 
 use crate::core::routes::NodeShard;
 
-/// Partitions on their way to their next fetch.
+/// The partitions that are waiting for their next fetch.
 #[derive(Debug, Default)]
 pub(super) struct Due {
-    /// Those that may be fetched now, perhaps, and whose owner has to be looked up.
+    /// Partitions that may be ready to fetch and whose owner must be looked up.
     changed: Vec<PartitionId>,
-    /// The same, but not before a time.
+    /// Partitions that move to `changed` at a given time.
     later: BTreeSet<(Duration, PartitionId)>,
-    /// Those that may be fetched, by owner; `None` where nobody is known to be.
+    /// Partitions that are ready to fetch, by owner; `None` if the owner is unknown.
     owned: BTreeMap<Option<NodeShard>, BTreeSet<PartitionId>>,
-    /// The metadata by which they are.
+    /// The metadata edition from which `owned` was built.
     edition: u64,
 }
 
 impl Due {
-    /// A partition may be fetched from now on.
+    /// Marks a partition as ready to fetch.
     pub(super) fn add(&mut self, partition: PartitionId) {
         self.changed.push(partition);
     }
 
-    /// The same, not before `at`.
+    /// Marks a partition as ready to fetch from time `at`.
     pub(super) fn add_at(&mut self, at: Duration, partition: PartitionId) {
         self.later.insert((at, partition));
     }
 
-    /// A partition is not to be fetched.
+    /// Removes a partition from those ready to fetch.
     pub(super) fn remove(&mut self, partition: PartitionId) {
         self.owned.retain(|_, partitions| {
             partitions.remove(&partition);
@@ -40,7 +40,7 @@ impl Due {
         });
     }
 
-    /// Partitions whose owner is to be looked up, and [noted](Self::note_owner) of those that may still be fetched.
+    /// Returns the partitions whose owner must be looked up. The caller [records](Self::note_owner) it for those still ready to fetch.
     pub(super) fn poll_changed(&mut self, now: Duration, edition: u64) -> Vec<PartitionId> {
         while self.later.first().is_some_and(|&(at, _)| at <= now)
             && let Some((_, partition)) = self.later.pop_first()
@@ -54,22 +54,22 @@ impl Due {
         core::mem::take(&mut self.changed)
     }
 
-    /// That shard owns a partition that may be fetched.
+    /// Records the owner of a partition that is ready to fetch.
     pub(super) fn note_owner(&mut self, partition: PartitionId, owner: Option<NodeShard>) {
         self.owned.entry(owner).or_default().insert(partition);
     }
 
-    /// Shards that have something to be fetched.
+    /// Returns the shards that have partitions ready to fetch.
     pub(super) fn shards(&self) -> Vec<NodeShard> {
         self.owned.keys().copied().flatten().collect()
     }
 
-    /// Takes all that is to be fetched from a shard.
+    /// Takes all partitions of a shard that are ready to fetch.
     pub(super) fn take(&mut self, shard: NodeShard) -> Vec<PartitionId> {
         self.owned.remove(&Some(shard)).into_iter().flatten().collect()
     }
 
-    /// When something comes to be due after `now`.
+    /// Returns the next time after `now` at which a partition becomes due.
     pub(super) fn deadline(&self, now: Duration) -> Option<Duration> {
         let behind = (now.saturating_add(Duration::from_nanos(1)), PartitionId::default());
         self.later.range(behind..).next().map(|&(at, _)| at)

@@ -1,4 +1,4 @@
-//! Reading partitions from given offsets on: what to fetch next, what has been fetched, records out of batches.
+//! Reads partitions from given offsets: decides what to fetch next, buffers fetched batches, and decodes their records.
 
 mod config;
 mod due;
@@ -26,16 +26,16 @@ use super::group::Partition;
 use super::routes::NodeShard;
 use crate::error::{ClientError, Fault};
 
-/// Names the fetch of one partition in a request.
+/// Identifies one partition's part of a fetch request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SentFetch {
     partition: PartitionId,
     offset: Offset,
-    /// That of the assignment: an answer to a fetch from before a seek is thrown away.
+    /// The assignment's generation. A response to a fetch sent before a seek is discarded.
     generation: u64,
 }
 
-/// One consumer: its assignments and what was fetched ahead. Owned by one client.
+/// One consumer: its assignments and prefetched batches. Owned by one client.
 #[derive(Debug)]
 pub(crate) struct Consumer {
     config: ConsumerConfig,
@@ -44,20 +44,20 @@ pub(crate) struct Consumer {
     fetched: VecDeque<Chunk>,
     /// The batch whose records are being taken.
     opened: Option<Opened>,
-    /// Partitions that are fetched no further.
+    /// Partitions that have failed and are no longer fetched.
     failures: BTreeMap<PartitionId, ClientError>,
-    /// The last offsets without records that were passed in each partition.
+    /// The most recently skipped range of offsets without records in each partition.
     skipped: BTreeMap<PartitionId, (Arc<str>, Range<Offset>)>,
     /// Bytes fetched and not taken, by the shard they came from.
     fetched_bytes: BTreeMap<NodeShard, usize>,
-    /// Shards whose next fetch waits until no more than that is held.
+    /// Shards whose next fetch waits until their buffered bytes fall below this limit.
     awaiting_room: BTreeMap<NodeShard, usize>,
     generation_next: u64,
-    /// Moves the order of partitions in requests, so that none starves at the end of a full answer. Each shard has its own:
-    /// with one for all, shards that are asked in turns could always begin with the same partition.
+    /// Rotates the order of partitions in requests, so that none starves at the end of full responses. It is kept per shard: with a single
+    /// counter, shards that are fetched in turn could always start with the same partition.
     rotations: BTreeMap<NodeShard, usize>,
     jitter: Jitter,
-    /// Some partition was given an end.
+    /// Whether any partition was given an end offset.
     has_range: bool,
 }
 
@@ -72,14 +72,14 @@ struct Assignment {
     end: Option<Offset>,
     in_fetch: bool,
     paused: bool,
-    /// It was added to its topic just now, and nothing was fetched of it yet: it is read from its first record on, and its
-    /// shard may not know of it as soon as others do.
+    /// Whether the partition was just added to its topic and has not been fetched yet. It is read from its first record, and its shard may
+    /// learn of it later than other shards.
     is_new: bool,
     retry_at: Duration,
     attempts: u32,
 }
 
-/// Whole batches of one partition, as they came.
+/// Whole batches of one partition, as received.
 #[derive(Debug)]
 struct Chunk {
     partition: PartitionId,
@@ -89,7 +89,7 @@ struct Chunk {
     batches: Bytes,
 }
 
-/// Records out of a batch that are not taken yet; never none.
+/// The records of a batch that have not been taken yet; never empty.
 #[derive(Debug)]
 struct Opened {
     partition: PartitionId,
@@ -100,9 +100,9 @@ struct Opened {
     high_watermark: Offset,
 }
 
-/// Partitions in one request, as many as every broker takes: those of a shard that has more take turns.
+/// Maximum partitions per request that every broker accepts. If a shard has more, they take turns.
 const FETCH_PARTS_MAX: usize = 16_383;
-/// The smallest fetch: below it a long list of shards would fetch in crumbs.
+/// Minimum fetch size, so that a consumer of many shards does not make tiny fetches.
 const FETCH_BYTES_MIN: u32 = 64 * 1024;
 
 impl Consumer {
@@ -124,17 +124,17 @@ impl Consumer {
         }
     }
 
-    /// Where it stands in a partition that it reads.
+    /// Returns the consumer's position in an assigned partition.
     pub(crate) fn position(&self, partition: PartitionId) -> Option<Position> {
         self.assignments.get(&partition).map(|assignment| assignment.position)
     }
 
-    /// How far it is behind in each partition of which that is known.
+    /// Returns the lag of each partition whose lag is known.
     pub(crate) fn lags(&self) -> impl Iterator<Item = u64> {
         self.assignments.values().filter_map(|assignment| assignment.position.lag())
     }
 
-    /// Reads a partition from `offset` on; one that is read already goes on there (seek).
+    /// Starts reading a partition at `offset`, or seeks there if it is already assigned.
     pub(crate) fn assign(&mut self, topic: &Topic, partition: PartitionId, offset: Offset) {
         let generation = self.generation_next;
         self.generation_next += 1;
@@ -157,7 +157,7 @@ impl Consumer {
         self.drop_outdated();
     }
 
-    /// Reads a partition that was added just now, unless it is read already.
+    /// Starts reading a newly added partition, unless it is already assigned.
     pub(crate) fn assign_new(&mut self, topic: &Topic, partition: PartitionId) {
         if self.assignments.contains_key(&partition) {
             return;
@@ -168,7 +168,7 @@ impl Consumer {
         }
     }
 
-    /// Reads a partition no further; what was fetched of it is dropped.
+    /// Stops reading a partition and drops its prefetched batches.
     pub(crate) fn unassign(&mut self, partition: PartitionId) {
         self.assignments.remove(&partition);
         self.skipped.remove(&partition);
@@ -177,7 +177,7 @@ impl Consumer {
         self.drop_outdated();
     }
 
-    /// Reads nothing any more.
+    /// Stops reading all partitions.
     pub(crate) fn unassign_all(&mut self) {
         self.assignments.clear();
         self.failures.clear();
@@ -185,16 +185,16 @@ impl Consumer {
         self.drop_outdated();
     }
 
-    /// Gives out no more of a partition until it is resumed.
+    /// Pauses or resumes the delivery of a partition's records.
     pub(crate) fn set_paused(&mut self, partition: PartitionId, paused: bool) {
         let Some(assignment) = self.assignments.get_mut(&partition) else { return };
         if paused && !assignment.paused {
-            // What was fetched ahead would take the room of others meanwhile: it is fetched again.
+            // Prefetched batches would take buffer space from other partitions, so drop them and fetch them again later.
             assignment.generation = self.generation_next;
             assignment.fetch_offset = assignment.position.offset;
             assignment.in_fetch = false;
             self.generation_next += 1;
-            // So is why nothing more came behind that; but nobody fetches from a topic that is gone.
+            // A failure that followed them will also recur, except for a deleted topic, which is never fetched again.
             let is_gone = |error: &ClientError| error.code() == ErrorCode::UnknownTopicOrPartition;
             if !self.failures.get(&partition).is_some_and(is_gone) {
                 self.failures.remove(&partition);
@@ -209,8 +209,8 @@ impl Consumer {
         self.drop_outdated();
     }
 
-    /// Partitions that have come to be due, and those that were and may have other owners in this edition of the metadata. Their
-    /// owners are to be [noted](Self::note_owner).
+    /// Returns the partitions that have become due, and due partitions whose owner may have changed in this metadata edition. The caller
+    /// must [record](Self::note_owner) their owners.
     pub(crate) fn poll_due(&mut self, now: Duration, edition: u64) -> Vec<PartitionId> {
         let mut due = self.due.poll_changed(now, edition);
         due.retain(|partition| {
@@ -222,25 +222,25 @@ impl Consumer {
         due
     }
 
-    /// Who owns a partition that is due; `None` where that is not known.
+    /// Records the owner of a due partition; `None` if it is unknown.
     pub(crate) fn note_owner(&mut self, partition: PartitionId, owner: Option<NodeShard>) {
         self.due.note_owner(partition, owner);
     }
 
-    /// Shards that own partitions which are due.
+    /// Returns the shards that own due partitions.
     pub(crate) fn shards_due(&self) -> Vec<NodeShard> {
         self.due.shards()
     }
 
-    /// A request for what is due of `shard`, one of `shards` that are read; `None` while enough of that shard is held.
-    /// `epoch_of` tells since when it leads a partition; -1 where it does not, and gives what it has.
+    /// Builds a fetch request for the due partitions of `shard`, one of the `shards` being read. Returns `None` while enough data from that
+    /// shard is buffered. `epoch_of` returns the shard's leader epoch for a partition, or -1 to read whatever a non-leader has.
     pub(crate) fn poll_request(
         &mut self,
         shard: NodeShard,
         shards: usize,
         epoch_of: impl Fn(PartitionId) -> LeaderEpoch,
     ) -> Option<(FetchRequest, Vec<SentFetch>)> {
-        // Half of a shard's share may be held, the other half be under way.
+        // Half of a shard's budget may be buffered and the other half in flight.
         let share = self.config.prefetch_bytes_max / (2 * shards.max(1) as u32);
         let bytes_max = share.max(FETCH_BYTES_MIN);
         let held = self.fetched_bytes.get(&shard).copied().unwrap_or(0);
@@ -282,15 +282,15 @@ impl Consumer {
         Some((request, sent))
     }
 
-    /// How long a broker may take to answer a fetch, on top of what any request may take.
+    /// Returns how long a broker may hold a fetch, in addition to the normal request timeout.
     pub(crate) const fn fetch_wait(&self) -> Duration {
         self.config.fetch_wait
     }
 
-    /// The broker answered a fetch. Returns the partitions whose owner has to be asked for again.
+    /// Handles a fetch response. Returns the partitions whose owner must be looked up again.
     ///
     /// # Errors
-    /// When the answer does not fit the request.
+    /// Returns an error if the response does not match the request.
     pub(crate) fn handle_answer(
         &mut self,
         now: Duration,
@@ -302,7 +302,9 @@ impl Consumer {
         let lengths: u64 = answer.parts.iter().map(|part| u64::from(part.length)).sum();
         if answer.parts.len() != sent.len() || lengths != payload.len() as u64 {
             self.handle_lost(now, sent);
-            return Err(ClientError::Protocol { violation: "a fetch answer that does not fit its request" });
+            return Err(ClientError::Protocol {
+                violation: "a fetch response that does not match its request",
+            });
         }
         let mut moved = Vec::new();
         for (sent, part) in sent.iter().zip(&answer.parts) {
@@ -312,14 +314,14 @@ impl Consumer {
         Ok(moved)
     }
 
-    /// The broker refused a fetch as a whole.
+    /// Handles a fetch that the broker rejected as a whole.
     pub(crate) fn handle_refused(&mut self, now: Duration, sent: &[SentFetch], error: &ClientError) {
         for sent in sent {
             self.handle_error(now, *sent, error.clone());
         }
     }
 
-    /// The connection was lost before the answer: everything is fetched again.
+    /// Handles a connection that was lost before the response arrived: all parts are fetched again.
     pub(crate) fn handle_lost(&mut self, now: Duration, sent: &[SentFetch]) {
         for sent in sent {
             if let Some(assignment) = self.current(*sent) {
@@ -330,7 +332,7 @@ impl Consumer {
         }
     }
 
-    /// The topic is gone: its partitions are read no further, and what was fetched of them is dropped.
+    /// Handles a deleted topic: stops reading its partitions and drops their prefetched batches.
     pub(crate) fn handle_topic_gone(&mut self, topic: TopicId, error: &ClientError) {
         let gone: Vec<_> =
             self.assignments.keys().copied().filter(|partition| partition.topic == topic).collect();
@@ -339,21 +341,21 @@ impl Consumer {
                 assignment.generation = self.generation_next;
                 self.generation_next += 1;
             }
-            // Says more than any failure that is not told yet.
+            // This error is more informative than any failure not yet reported.
             self.failures.insert(partition, error.clone());
             self.due.remove(partition);
         }
         self.drop_outdated();
     }
 
-    /// Partitions that are there no more, which is not told yet.
+    /// Returns the partitions that no longer exist and have not been reported yet.
     pub(crate) fn lost(&self) -> impl Iterator<Item = (Arc<str>, PartitionIndex)> {
         let is_gone = |error: &ClientError| error.code() == ErrorCode::UnknownTopicOrPartition;
         let lost = self.failures.iter().filter(move |failure| is_gone(failure.1));
         lost.filter_map(|(id, _)| Some((Arc::clone(&self.assignments.get(id)?.topic), id.index)))
     }
 
-    /// The next records, or a partition that is read no further; `None` when nothing is there.
+    /// Returns the next records or the failure of a partition, or `None` if neither is available.
     pub(crate) fn poll_fetched(&mut self) -> Option<Fetched> {
         if self.opened.is_none()
             && let Some(failed) = self.open_batch()
@@ -365,7 +367,7 @@ impl Consumer {
         Some(Fetched::Records { records: records.into(), high_watermark })
     }
 
-    /// The next record, or why a partition is read no further; `None` when nothing is there.
+    /// Returns the next record or the error that stopped a partition, or `None` if neither is available.
     pub(crate) fn poll_record(&mut self) -> Option<Result<Record, ClientError>> {
         if self.opened.is_none()
             && let Some(Fetched::Failed { error, .. }) = self.open_batch()
@@ -384,12 +386,12 @@ impl Consumer {
         Some(Ok(record))
     }
 
-    /// Offsets without records that were passed in some partition.
+    /// Returns a skipped range of offsets without records in some partition.
     pub(crate) fn poll_skipped(&mut self) -> Option<(Partition, Range<Offset>)> {
         self.skipped.pop_first().map(|(partition, (topic, offsets))| ((topic, partition.index), offsets))
     }
 
-    /// Whether what was taken since the last call made room for a fetch that waits for it.
+    /// Returns whether records taken since the last call freed space for a waiting fetch.
     pub(crate) fn take_room(&mut self) -> bool {
         let waiting = self.awaiting_room.len();
         let held = &self.fetched_bytes;
@@ -397,13 +399,12 @@ impl Consumer {
         self.awaiting_room.len() < waiting
     }
 
-    /// When time alone changes something after `now`.
+    /// Returns the next retry time after `now`.
     pub(crate) fn deadline(&self, now: Duration) -> Option<Duration> {
         self.due.deadline(now)
     }
 
-    /// Opens the next batch that has records to give. Returns a partition that is read no further instead, once all that
-    /// was fetched of it is taken.
+    /// Opens the next batch that has records to return. Returns a partition's failure instead, once all its prefetched records are taken.
     fn open_batch(&mut self) -> Option<Fetched> {
         let is_held = |partition| self.fetched.iter().any(|chunk| chunk.partition == partition);
         if let Some(partition) = self.failures.keys().copied().find(|&partition| !is_held(partition)) {
@@ -430,7 +431,7 @@ impl Consumer {
                 self.fetched.pop_front();
             }
             match read.map(|read| assignment.within(read)) {
-                // A batch of markers or of records below the wanted offset gives none.
+                // A batch of markers, or of records below the wanted offset, yields no records.
                 Ok((next, records)) if records.is_empty() => {
                     let next = next.max(wanted);
                     let before = self.skipped.get(&partition).filter(|(_, before)| before.end == wanted);
@@ -458,7 +459,7 @@ impl Consumer {
         }
     }
 
-    /// Reads a partition no further, and tells so.
+    /// Stops reading a partition and returns the failure to report.
     fn end(&mut self, partition: PartitionId, error: ClientError) -> Option<Fetched> {
         let topic = Arc::clone(&self.assignments.get(&partition)?.topic);
         self.unassign(partition);
@@ -477,7 +478,7 @@ impl Consumer {
             && let Some(assignment) = self.current(sent).filter(|assignment| assignment.is_new)
             && part.log_start > sent.offset
         {
-            // Its first records have gone meanwhile.
+            // The partition's first records have been deleted in the meantime.
             (assignment.fetch_offset, assignment.position.offset) = (part.log_start, part.log_start);
             assignment.in_fetch = false;
             self.due.add(sent.partition);
@@ -542,25 +543,25 @@ impl Consumer {
             }
             other => other,
         };
-        // What the client knows of the topic is out of date then.
+        // This error means that the cached topic metadata is stale.
         let is_unknown = error.code() == ErrorCode::UnknownTopicOrPartition;
         self.fail(sent.partition, error);
         is_unknown.then_some(sent.partition)
     }
 
-    /// The assignment that a fetch was made for, unless it is another one by now.
+    /// Returns the assignment that a fetch was made for, unless it has since been replaced.
     fn current(&mut self, sent: SentFetch) -> Option<&mut Assignment> {
         self.assignments
             .get_mut(&sent.partition)
             .filter(|assignment| assignment.generation == sent.generation)
     }
 
-    /// Nothing more of a partition can be fetched: told behind what was.
+    /// Stops fetching a partition. The error is reported after the records already fetched.
     fn fail(&mut self, partition: PartitionId, error: ClientError) {
         self.failures.entry(partition).or_insert(error);
     }
 
-    /// Drops what was fetched for assignments that are no more.
+    /// Drops batches that were fetched for assignments that no longer exist.
     fn drop_outdated(&mut self) {
         let (assignments, fetched_bytes) = (&self.assignments, &mut self.fetched_bytes);
         let is_current = |partition: PartitionId, generation| {

@@ -1,4 +1,4 @@
-//! Partitions that are read up to an offset, and consumers that come to an end with them.
+//! Reads partitions up to an end offset, and detects when a consumer has finished its range.
 
 use std::sync::Arc;
 
@@ -10,27 +10,27 @@ use super::{Assignment, Consumer, Position, Record};
 use crate::core::{ClientCore, ConsumerKey};
 
 impl ClientCore {
-    /// Reads a partition that was assigned just now up to `end`, and not that record. To assign it again takes the end away.
+    /// Sets the exclusive end offset of a partition that was just assigned. Assigning it again clears the end.
     pub(crate) fn end_at(&mut self, consumer: ConsumerKey, partition: PartitionId, end: Offset) {
         let Some(consumer) = self.consumers.get_mut(&consumer) else { return };
         let Some(assignment) = consumer.assignments.get_mut(&partition) else { return };
         assignment.end = Some(end);
         consumer.has_range = true;
-        // It may have been due from its former place; whether it is from this one is still to be looked at.
+        // The partition may have been due at its previous position; it must be checked again for the new one.
         consumer.due.remove(partition);
     }
 
-    /// Up to where a partition is read, if not for ever.
+    /// Returns the end offset of a partition's range, if it has one.
     pub(crate) fn range_end(&self, consumer: ConsumerKey, partition: PartitionId) -> Option<Offset> {
         self.consumers.get(&consumer)?.assignments.get(&partition)?.end
     }
 
-    /// Whether a consumer was given a range, and has nothing more to give.
+    /// Returns whether a consumer has a range and has returned all its records.
     pub(crate) fn is_at_end(&self, consumer: ConsumerKey) -> bool {
         self.consumers.get(&consumer).is_some_and(Consumer::is_at_end)
     }
 
-    /// Where a consumer stands in all partitions that it reads.
+    /// Returns a consumer's positions in all assigned partitions.
     pub(crate) fn positions(&self, consumer: ConsumerKey) -> Vec<(Arc<str>, PartitionIndex, Position)> {
         let assignments = self.consumers.get(&consumer).into_iter().flat_map(|it| &it.assignments);
         assignments.map(|(id, it)| (Arc::clone(&it.topic), id.index, it.position)).collect()
@@ -39,7 +39,7 @@ impl ClientCore {
 
 impl Consumer {
     fn is_at_end(&self) -> bool {
-        // The cheap ones first: this is asked for every record.
+        // Cheap checks first: this runs for every record.
         self.has_range
             && self.opened.is_none()
             && self.fetched.is_empty()
@@ -49,12 +49,12 @@ impl Consumer {
 }
 
 impl Assignment {
-    /// Whether a record at that offset is to be read.
+    /// Returns whether `offset` is before the end of the range.
     pub(super) fn reaches(&self, offset: Offset) -> bool {
         self.end.is_none_or(|end| offset < end)
     }
 
-    /// Fetched batches without those behind the one that comes to the end.
+    /// Truncates fetched batches after the one that reaches the end of the range.
     pub(super) fn needed(&self, mut batches: Bytes) -> Bytes {
         if self.end.is_some() {
             let mut bytes = 0;
@@ -69,7 +69,7 @@ impl Assignment {
         batches
     }
 
-    /// The offset behind a batch and its records, both no further than the end.
+    /// Limits a batch's next offset and records to the end of the range.
     pub(super) fn within(&self, (next, mut records): (Offset, Vec<Record>)) -> (Offset, Vec<Record>) {
         let Some(end) = self.end else { return (next, records) };
         records.retain(|record| record.offset < end);

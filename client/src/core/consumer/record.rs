@@ -1,4 +1,4 @@
-//! What a consumer gives: records out of batches, and where it stands.
+//! The records and positions that a consumer returns, and the decoding of batches into records.
 
 use std::sync::Arc;
 
@@ -10,17 +10,17 @@ use crate::error::ClientError;
 
 /// A record that was read.
 ///
-/// Key, value and headers are not copied out of what the broker has sent. As long as one of them lives, so does all of that answer: its
-/// batch and those fetched with it, up to several MiB. [`Record::detach`] records that are kept for long.
+/// Key, value and headers are not copied out of the broker's response. While any of them is alive, so is the whole response: the record's
+/// batch and those fetched with it, up to several MiB. Call [`Record::detach`] on records that are kept for a long time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     /// The topic.
     pub topic: Arc<str>,
     /// The partition.
     pub partition: PartitionIndex,
-    /// Its place in the partition.
+    /// Its offset in the partition.
     pub offset: Offset,
-    /// The time its producer gave it, or that of the append.
+    /// The timestamp set by the producer, or the log append time.
     pub timestamp: TimestampMs,
     /// Its key.
     pub key: Option<Bytes>,
@@ -31,7 +31,7 @@ pub struct Record {
 }
 
 impl Record {
-    /// The same with key, value and headers in memory of their own, so that it keeps nothing else alive.
+    /// Copies key, value and headers into their own memory, so that the record keeps nothing else alive.
     #[must_use]
     pub fn detach(mut self) -> Self {
         let headers = self.headers.iter_mut().flat_map(|(name, value)| [Some(name), value.as_mut()]);
@@ -50,55 +50,55 @@ const RECORD_BYTES_MIN: usize = 7;
 pub enum Fetched {
     /// Records of one batch, in order.
     Records {
-        /// They are never none.
+        /// The records; never empty.
         records: Vec<Record>,
-        /// Where the partition's committed records ended when they were fetched.
+        /// The partition's high watermark when the records were fetched.
         high_watermark: Offset,
     },
-    /// The partition is read no further.
+    /// The partition has failed and is no longer read.
     Failed {
         /// The topic.
         topic: Arc<str>,
         /// The partition.
         partition: PartitionIndex,
-        /// Why.
+        /// The cause.
         error: ClientError,
     },
 }
 
-/// Where a consumer stands in one partition.
+/// A consumer's position in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
-    /// The next record to be taken.
+    /// The offset of the next record to return.
     pub offset: Offset,
-    /// Where the committed records ended when last heard of; `None` before the first answer.
+    /// The last known high watermark; `None` before the first response.
     pub high_watermark: Option<Offset>,
 }
 
 impl Position {
-    /// Offsets between the next record and that end (`records-lag`); `None` before the first answer.
+    /// Returns the number of offsets between the next record and the high watermark (`records-lag`), or `None` before the first response.
     pub fn lag(&self) -> Option<u64> {
         let behind = self.high_watermark?.get().saturating_sub(self.offset.get());
         Some(u64::try_from(behind).unwrap_or(0))
     }
 }
 
-/// Where the fetch after these batches begins; they must be whole, in order, and reach beyond `wanted`.
+/// Returns the offset of the fetch that follows these batches, which must be whole, in order, and extend beyond `wanted`.
 pub(super) fn next_offset(batches: &[u8], wanted: Offset) -> Result<Offset, ClientError> {
     let mut next = None;
     for batch in Batches::new(batches) {
-        let (header, _) =
-            batch.map_err(|error| ClientError::Batch { partition: Some("a fetch answer".into()), error })?;
+        let (header, _) = batch
+            .map_err(|error| ClientError::Batch { partition: Some("a fetch response".into()), error })?;
         if next.is_some_and(|next| header.base_offset < next) {
-            return Err(ClientError::Protocol { violation: "batches of a fetch answer out of order" });
+            return Err(ClientError::Protocol { violation: "batches of a fetch response out of order" });
         }
         next = Some(header.next_offset());
     }
     next.filter(|&next| next > wanted)
-        .ok_or(ClientError::Protocol { violation: "a fetch answer that ends before the wanted offset" })
+        .ok_or(ClientError::Protocol { violation: "a fetch response that ends before the wanted offset" })
 }
 
-/// Takes the first batch of `batches`: its records from `wanted` on, and the offset after it.
+/// Removes the first batch from `batches`. Returns the offset after it and its records from `wanted` on.
 pub(super) fn read_batch(
     batches: &mut Bytes,
     topic: &Arc<str>,
@@ -106,7 +106,7 @@ pub(super) fn read_batch(
     wanted: Offset,
     decompressed_bytes_max: usize,
 ) -> Result<(Offset, Vec<Record>), BatchError> {
-    // Known to be there: they were walked when they arrived.
+    // The batch is complete: the batches were validated on arrival.
     let length = BatchHeader::parse(batches)?.length as usize;
     let bytes = batches.split_to(length);
     let header = batch::check(&bytes)?;
@@ -114,10 +114,10 @@ pub(super) fn read_batch(
         return Ok((header.next_offset(), Vec::new()));
     }
     let in_place = header.codec()? == Codec::None;
-    // Slices of what was received where the records lie in it, copies where they were decompressed.
+    // Slice the receive buffer for uncompressed records; copy decompressed ones.
     let own = |field: &[u8]| if in_place { bytes.slice_ref(field) } else { Bytes::copy_from_slice(field) };
     let reader = RecordReader::new(&bytes, decompressed_bytes_max)?;
-    // The header may say anything: no record is shorter than that.
+    // The header's record count is untrusted, so bound it using the minimum record size.
     let mut records = Vec::with_capacity((header.records as usize).min(length / RECORD_BYTES_MIN));
     for record in reader.records() {
         let record = record?;

@@ -1,4 +1,4 @@
-//! Questions about groups and transactions on their way: asked again when a connection is lost, given up when their time is over.
+//! Pending group and transaction requests, which are resent after a lost connection and fail at their deadline.
 
 use core::fmt;
 use core::time::Duration;
@@ -12,16 +12,16 @@ use crate::core::links::Lane;
 use crate::core::{ConsumerKey, Purpose, RequestId};
 use crate::error::ClientError;
 
-/// A request that waits to be sent, whatever its body.
+/// A request waiting to be sent, with the type of its body erased.
 pub(crate) trait Question: fmt::Debug + Send {
-    /// What it asks for.
+    /// Returns the request's API.
     fn api(&self) -> Api;
 
-    /// Puts it on a connection.
+    /// Sends the request on a connection.
     fn send(&self, connection: &mut Connection, deadline: Duration, purpose: Purpose);
 }
 
-/// A question with its body.
+/// A request with its body.
 #[derive(Debug)]
 pub(crate) struct Asked<T> {
     pub(crate) api: Api,
@@ -38,7 +38,7 @@ impl<T: Body + fmt::Debug + Send> Question for Asked<T> {
     }
 }
 
-/// A question behind whose body a batch may follow.
+/// A request whose body may be followed by a batch.
 #[derive(Debug)]
 pub(crate) struct Loaded<T> {
     pub(crate) api: Api,
@@ -56,7 +56,7 @@ impl<T: Body + fmt::Debug + Send> Question for Loaded<T> {
     }
 }
 
-/// Questions without an answer. Owned by one client.
+/// The pending group requests of one client.
 #[derive(Debug, Default)]
 pub(crate) struct GroupRequests {
     pending: BTreeMap<RequestId, Pending>,
@@ -72,7 +72,7 @@ struct Pending {
 }
 
 impl GroupRequests {
-    /// Takes a question. Those of a member have a connection of their own: to join may take as long as others do.
+    /// Queues a request. A member's requests use their own connection, because a join can wait for as long as other members take.
     pub(in crate::core) fn ask(
         &mut self,
         id: RequestId,
@@ -84,19 +84,19 @@ impl GroupRequests {
         self.pending.insert(id, Pending { question, lane, deadline, sent_at: None });
     }
 
-    /// Nobody waits for the answer any more.
+    /// Discards a request whose response is no longer needed.
     pub(in crate::core) fn forget(&mut self, id: RequestId) {
         self.pending.remove(&id);
         self.answers.retain(|(answered, _)| *answered != id);
     }
 
-    /// What may be sent now, and which way.
+    /// Returns the requests that are ready to send, each with its lane.
     pub(in crate::core) fn due(&self) -> Vec<(RequestId, Lane)> {
         let due = self.pending.iter().filter(|(_, pending)| pending.sent_at.is_none());
         due.map(|(&id, pending)| (id, pending.lane)).collect()
     }
 
-    /// Sends one.
+    /// Sends the request `id`.
     pub(in crate::core) fn send(&mut self, now: Duration, id: RequestId, connection: &mut Connection) {
         if let Some(pending) = self.pending.get_mut(&id) {
             pending.sent_at = Some(now);
@@ -104,20 +104,21 @@ impl GroupRequests {
         }
     }
 
-    /// When a question was sent, if it is a commit of offsets.
+    /// Returns when a request was sent, if it is an offset commit.
     pub(in crate::core) fn commit_sent_at(&self, id: RequestId) -> Option<Duration> {
         self.pending.get(&id).filter(|pending| pending.question.api() == Api::CommitOffsets)?.sent_at
     }
 
-    /// The broker answered.
+    /// Handles the broker's response.
     pub(in crate::core) fn handle_answer(&mut self, id: RequestId, body: Result<Bytes, ClientError>) {
         if self.pending.remove(&id).is_some() {
             self.answers.push_back((id, body));
         }
     }
 
-    /// The connection was lost before the answer. What was asked may have been done: all of it may be asked twice, but for
-    /// deleting, which says then that nothing is there, and for the end of a transaction, whose producer has to know of it.
+    /// Handles a connection that was lost before the response arrived, so the request may have been executed. All requests are safe to
+    /// resend except a deletion, which would then report that nothing exists, and the end of a transaction, whose producer must be
+    /// notified.
     pub(in crate::core) fn handle_lost(&mut self, id: RequestId) {
         let Some(pending) = self.pending.get_mut(&id) else { return };
         let api = pending.question.api();
@@ -128,7 +129,7 @@ impl GroupRequests {
         }
     }
 
-    /// Time passed: what is beyond its deadline is given up.
+    /// Fails requests whose deadline has passed.
     pub(in crate::core) fn handle_timeout(&mut self, now: Duration) {
         let overdue = self.pending.iter().filter(|(_, pending)| now >= pending.deadline);
         let overdue: Vec<_> = overdue.map(|(&id, pending)| (id, pending.question.api())).collect();
@@ -137,12 +138,12 @@ impl GroupRequests {
         }
     }
 
-    /// The next answer.
+    /// Returns the next completed request.
     pub(in crate::core) fn poll_answer(&mut self) -> Option<(RequestId, Result<Bytes, ClientError>)> {
         self.answers.pop_front()
     }
 
-    /// When time alone changes something.
+    /// Returns the earliest deadline.
     pub(in crate::core) fn deadline(&self) -> Option<Duration> {
         self.pending.values().map(|pending| pending.deadline).min()
     }

@@ -1,5 +1,4 @@
-//! Who reads what: the partitions of all topics, shared out among the members of a group as Kafka's clients do it, or so that
-//! few of them move.
+//! Assigns the partitions of all topics to the members of a group, either as Kafka's clients do or with as few moves as possible.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,22 +8,22 @@ use ringmain_wire::consumer_protocol::{
 use ringmain_wire::ids::PartitionIndex;
 use ringmain_wire::native::groups::{GroupAssignment, JoinedGroupMember};
 
-/// A way to share partitions out that every member of the group knows.
+/// An assignment strategy that every member of the group supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Assignor {
-    /// Members read on while the group shares out anew, and keep what need not move.
+    /// Members keep reading during a rebalance and retain the partitions that need not move.
     Cooperative,
-    /// Neighbouring partitions of each topic.
+    /// Contiguous partitions of each topic.
     Range,
-    /// One partition after another, over all topics.
+    /// Partitions are assigned in turn, across all topics.
     RoundRobin,
 }
 
 impl Assignor {
-    /// Preferred ones first.
+    /// All assignors, in order of preference.
     pub(super) const ALL: [Self; 3] = [Self::Cooperative, Self::Range, Self::RoundRobin];
 
-    /// As Kafka's clients call it. Theirs that are cooperative do not agree with each other, so this one has a name of its own.
+    /// Returns the name that Kafka's clients use. Their cooperative assignors disagree with each other, so this one has its own name.
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Cooperative => "ringmain-cooperative",
@@ -33,17 +32,17 @@ impl Assignor {
         }
     }
 
-    /// Shares the partitions of all topics out. Topics that nobody knows of have none.
+    /// Assigns the partitions of all topics. Unknown topics have none.
     ///
-    /// A partition that is to move and that its member still keeps goes to nobody: that member gives it back and joins again. Says
-    /// whether there is such a one.
+    /// A partition that must move but is still owned is assigned to no member: its owner releases it and rejoins. Also returns whether any
+    /// partition was withheld in this way.
     pub(super) fn assign(
         self,
         members: &[JoinedGroupMember],
         partitions: &BTreeMap<String, u32>,
     ) -> (Vec<GroupAssignment>, bool) {
         let mut readers: Vec<Reader<'_>> = members.iter().map(Reader::new).collect();
-        // As Kafka sorts them: those that keep their ids first, by these.
+        // Kafka's order: static members first, sorted by instance ID.
         readers.sort_by_key(|reader| {
             let JoinedGroupMember { member, instance, .. } = reader.member;
             (instance.is_none(), instance.as_deref().unwrap_or(member), member.as_str())
@@ -71,16 +70,16 @@ impl Assignor {
 struct Reader<'a> {
     member: &'a JoinedGroupMember,
     topics: BTreeSet<&'a str>,
-    /// What it reads on while it joins.
+    /// The partitions that the member keeps reading while it joins.
     kept: Shares,
     shares: Shares,
-    /// What it gets when others have given it back.
+    /// The partitions that the member gets once others have released them.
     promised: Shares,
 }
 
 impl<'a> Reader<'a> {
     fn new(member: &'a JoinedGroupMember) -> Self {
-        // Who says something else is given nothing.
+        // A member whose metadata cannot be decoded is assigned nothing.
         let topics = decode_subscription(&member.metadata).unwrap_or_default();
         let kept = decode_kept(&member.metadata).unwrap_or_default();
         Self {
@@ -98,7 +97,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Takes from everybody what somebody else keeps.
+/// Removes from each assignment the partitions that another member still owns.
 fn withhold(readers: &mut [Reader<'_>]) {
     let mut keepers: BTreeMap<String, BTreeMap<PartitionIndex, BTreeSet<usize>>> = BTreeMap::new();
     for (place, reader) in readers.iter().enumerate() {
@@ -123,10 +122,10 @@ fn withhold(readers: &mut [Reader<'_>]) {
     }
 }
 
-/// Everybody keeps what it has, who has least gets the rest, and then partitions move until no move makes it more even.
+/// Members keep their partitions, the least loaded get the unowned ones, and then partitions move until no move improves the balance.
 fn assign_with_few_moves(readers: &mut [Reader<'_>], partitions: &BTreeMap<String, u32>) {
     let mut loads = vec![0_usize; readers.len()];
-    // Of each topic: who reads it with what it gets, and what nobody keeps.
+    // For each topic: its subscribers with their partitions, and the unowned partitions.
     let mut topics = Vec::new();
     for (topic, &count) in partitions {
         let mut free: BTreeSet<u32> = (0..count).collect();
@@ -148,7 +147,7 @@ fn assign_with_few_moves(readers: &mut [Reader<'_>], partitions: &BTreeMap<Strin
             hand.push(partition);
         }
     }
-    // One of each topic at a time, so that a newcomer gets some of all of them.
+    // Move one partition per topic at a time, so that a new member gets some of every topic.
     while topics.iter_mut().map(|(_, hands, _)| usize::from(move_one(hands, &mut loads))).sum::<usize>() > 0 {
     }
     for (topic, hands, _) in topics {
@@ -159,7 +158,7 @@ fn assign_with_few_moves(readers: &mut [Reader<'_>], partitions: &BTreeMap<Strin
     }
 }
 
-/// Moves a partition of one topic from who has most to who has least, if that makes it more even.
+/// Moves one partition of a topic from the most loaded member to the least loaded, if that improves the balance.
 fn move_one(hands: &mut [(usize, Vec<u32>)], loads: &mut [usize]) -> bool {
     let load = |&hand: &usize| loads[hands[hand].0];
     let most = (0..hands.len()).filter(|&hand| !hands[hand].1.is_empty()).max_by_key(load);

@@ -1,4 +1,4 @@
-//! Which record a pool of tasks begins next: those of one key one after the other, and of all that may begin the oldest.
+//! Schedules records for a pool of tasks: records with the same key run in order, and the oldest runnable record starts first.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -8,22 +8,22 @@ use bytes::Bytes;
 use super::loans::Standing;
 use super::places::Partition;
 
-/// Records of one partition with the same key. One without a key is a line of its own.
+/// The records of one partition that have the same key. A record without a key forms its own line.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Line {
     pub(crate) partition: Partition,
     pub(crate) key: Option<Bytes>,
 }
 
-/// Records that wait for their turn, numbered as they came. Its owner limits how many.
+/// Records waiting to start, numbered in arrival order. The owner limits their number.
 #[derive(Debug)]
 pub(crate) struct Lines<T> {
     number_next: u64,
-    /// The first ones of lines of which none is worked on.
+    /// The first record of each line that has no record in progress.
     ready: BTreeMap<u64, (Line, T)>,
-    /// The others, for each line with a key of which one is ready or worked on.
+    /// The remaining records of each keyed line that has a record ready or in progress.
     behind: BTreeMap<Line, VecDeque<(u64, T)>>,
-    /// The last one that has begun.
+    /// The number of the last record started in each partition.
     begun: BTreeMap<Partition, u64>,
     waiting: usize,
 }
@@ -56,10 +56,10 @@ impl<T> Lines<T> {
         self.ready.insert(number, (line, record));
     }
 
-    /// The next one to begin; its line waits for [`Lines::finish`].
+    /// Returns the next record to start. Its line is blocked until [`Lines::finish`].
     ///
-    /// Of a partition that is awaited only those begin that lie before one that has: a commit is one offset, so the next member would do
-    /// that one again otherwise. The others are dropped.
+    /// In a partition that is being revoked, only records that precede an already started one are returned: a commit is a single offset, so
+    /// the next member would otherwise repeat the started record. The others are dropped.
     pub(crate) fn poll(&mut self, standing: impl Fn(&T) -> Standing) -> Option<(Line, T)> {
         while let Some((number, (line, record))) = self.ready.pop_first() {
             self.waiting -= 1;
@@ -76,7 +76,7 @@ impl<T> Lines<T> {
         None
     }
 
-    /// The next one of that line may begin.
+    /// Allows the next record of `line` to start.
     pub(crate) fn finish(&mut self, line: Line) {
         match self.behind.get_mut(&line).and_then(VecDeque::pop_front) {
             Some((number, record)) => drop(self.ready.insert(number, (line, record))),

@@ -1,4 +1,4 @@
-//! Records of one partition that the program works on at the same time, and finishes in any order.
+//! Tracks the records of one partition that the application processes concurrently and finishes in any order.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -8,34 +8,34 @@ use ringmain_wire::ids::Offset;
 use super::places::Partition;
 use crate::core::Record;
 
-/// Names a record that was lent.
+/// Identifies a record that was handed to the application.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Loan {
     pub(crate) partition: Partition,
     pub(crate) offset: Offset,
-    /// Tells it from the same record at another time: the partition may have been with others in between.
+    /// Distinguishes this delivery from other deliveries of the same record, since the partition may have been reassigned in between.
     pub(super) ticket: u64,
 }
 
-/// What a member has to do with a record that it has lent.
+/// The status of a record that a member has handed to the application.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
-    /// Its partition is read on.
+    /// Its partition is still being read.
     Held,
-    /// Its partition goes back when it is finished.
+    /// Its partition is released once the record is finished.
     Awaited,
-    /// Nothing that becomes of it counts.
+    /// Its outcome no longer counts.
     Void,
 }
 
-/// Those of one partition that are not done. They are never more than the program has had in hand at once.
+/// The unfinished records of one partition. There are never more than the application has held at once.
 #[derive(Debug, Default)]
 pub(super) struct Loans {
-    /// With their tickets, and since when.
+    /// Records being processed, each with its ticket and start time.
     out: BTreeMap<Offset, (u64, Duration)>,
-    /// They came back unfinished, and are lent again.
+    /// Records that were returned unfinished and will be delivered again.
     returned: BTreeMap<Offset, Record>,
-    /// Behind the last one that is done.
+    /// The offset after the last finished record.
     finished: Option<Offset>,
 }
 
@@ -44,12 +44,12 @@ impl Loans {
         self.out.keys().next().into_iter().chain(self.returned.keys().next()).min().copied()
     }
 
-    /// Behind the last one that is done or worked on.
+    /// Returns the offset after the last record that is finished or being processed.
     pub(super) fn reach(&self) -> Option<Offset> {
         self.out.keys().next_back().map(|last| last.plus(1)).max(self.finished)
     }
 
-    /// Since when the oldest one is worked on; `None` where none is.
+    /// Returns when processing of the oldest record began, or `None` if none is being processed.
     pub(super) fn since(&self) -> Option<Duration> {
         self.out.values().map(|&(_, since)| since).min()
     }
@@ -70,14 +70,14 @@ impl Loans {
         self.out.insert(loan.offset, (loan.ticket, now));
     }
 
-    /// Work on a record has begun then; none while it waits its turn.
+    /// Sets when processing of a record began; `None` while it is queued.
     pub(super) fn set_begun(&mut self, loan: &Loan, begun: Option<Duration>) {
         if self.is_out(loan) {
             self.lend(begun.unwrap_or(Duration::MAX), loan);
         }
     }
 
-    /// The program is through with a record: it is done, or comes back `unfinished`.
+    /// Completes a loan: the record is either finished or returned as `unfinished`.
     pub(super) fn settle(&mut self, loan: &Loan, unfinished: Option<Record>) {
         if !self.is_out(loan) {
             return;
@@ -89,18 +89,18 @@ impl Loans {
         }
     }
 
-    /// The first one that came back; it is to be lent at once.
+    /// Takes the first returned record, which the caller must deliver again immediately.
     pub(super) fn poll_returned(&mut self) -> Option<Record> {
         self.returned.pop_first().map(|(_, record)| record)
     }
 
-    /// The program says that all before `next` are done.
+    /// Marks all records before `next` as finished.
     pub(super) fn finish_before(&mut self, next: Offset) {
         self.out = self.out.split_off(&next);
         self.returned = self.returned.split_off(&next);
     }
 
-    /// The partition is read from `offset` on again.
+    /// Forgets the records from `offset` on, because they will be read again.
     pub(super) fn forget_from(&mut self, offset: Offset) {
         self.out.split_off(&offset);
         self.returned.split_off(&offset);

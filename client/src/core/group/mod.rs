@@ -1,8 +1,8 @@
-//! Consumer groups: the logic of one member, and questions about any group. Knows no sockets and no clocks.
+//! Consumer groups: the logic of one member, and requests about any group. Uses no sockets or clocks.
 //!
-//! Reading order: `member` (when it joins, reads, commits and goes), `places` (how far it is), `loans` (records that are worked
-//! on), `assignment` (who reads what), `asking` (questions on their way to the broker). Beside them `lines` (order by key in a pool of
-//! tasks) and `provenance` (headers of dead letters).
+//! Reading order: `member` (joining, reading, committing and leaving), `places` (its positions), `loans` (records being processed),
+//! `assignment` (which member reads what), `asking` (requests to the broker). Also `lines` (per-key ordering in a pool of tasks) and
+//! `provenance` (headers of dead letters).
 
 mod asking;
 mod assignment;
@@ -31,7 +31,7 @@ pub(crate) use self::places::{Begun, Partition};
 pub use self::provenance::Provenance;
 
 impl ClientCore {
-    /// Asks about a group, on the connection of its `member` where it is one.
+    /// Sends a group request, on the connection of `member` if one is given.
     pub(crate) fn ask_group(
         &mut self,
         now: Duration,
@@ -44,17 +44,17 @@ impl ClientCore {
         id
     }
 
-    /// Offsets without records that a consumer has passed since the last call, such as markers and aborted transactions.
+    /// Returns offsets without records, such as markers and aborted transactions, that a consumer has skipped since the last call.
     pub(crate) fn poll_skipped(&mut self, consumer: ConsumerKey) -> Option<(Partition, Range<Offset>)> {
         self.consumers.get_mut(&consumer)?.poll_skipped()
     }
 
-    /// A seed for something that must differ between the clients of a broker.
+    /// Returns a seed for a value that must differ between the clients of a broker.
     pub(crate) const fn draw_seed(&mut self) -> u64 {
         self.jitter.next()
     }
 
-    /// The next answer to [`ClientCore::ask_group`].
+    /// Returns the next response to [`ClientCore::ask_group`].
     pub(crate) fn poll_group_answer(&mut self) -> Option<(RequestId, Result<Bytes, ClientError>)> {
         self.groups.poll_answer()
     }

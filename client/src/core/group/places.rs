@@ -1,4 +1,4 @@
-//! How far a member is in the partitions that it has: what it gave out, what of that is done, and what the group knows.
+//! A member's positions in its partitions: which records were delivered, which are finished, and which are committed.
 
 use core::fmt;
 use core::time::Duration;
@@ -12,10 +12,10 @@ use ringmain_wire::native::groups::GroupOffset;
 use super::loans::{Loan, Loans};
 use crate::core::Record;
 
-/// A partition by the name of its topic.
+/// A partition identified by topic name and index.
 pub(crate) type Partition = (Arc<str>, PartitionIndex);
 
-/// Where reading a partition begins, and what the group had committed for it.
+/// The offset at which reading a partition begins, and the group's committed offset for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Begun {
     pub(crate) partition: Partition,
@@ -23,7 +23,7 @@ pub(crate) struct Begun {
     pub(crate) committed: Option<Offset>,
 }
 
-/// Records that a member has done or begun, and that its group does not know to be done: the next member gets them again.
+/// Records that a member finished or started but did not commit. The next member receives them again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Uncommitted {
@@ -31,7 +31,7 @@ pub struct Uncommitted {
     pub topic: Arc<str>,
     /// The partition.
     pub partition: PartitionIndex,
-    /// From the last commit that the broker has confirmed to behind the last such record.
+    /// From the last commit that the broker confirmed to the offset after the last such record.
     pub offsets: Range<Offset>,
 }
 
@@ -42,33 +42,33 @@ impl fmt::Display for Uncommitted {
     }
 }
 
-/// All offsets are those of the next record.
+/// The position in one partition. Each offset is that of the next record.
 #[derive(Debug)]
 struct Place {
-    /// Where this member began, or went back to: what lies before that others have done.
+    /// Where this member started, or seeked back to. Earlier records were processed by other members.
     begun: Offset,
     given: Offset,
-    /// All before it is done, but for `loans`.
+    /// All records before this offset are finished, except those in `loans`.
     done: Offset,
     loans: Loans,
-    /// What was given out last was lent.
+    /// Whether the last record was delivered as a loan.
     is_lending: bool,
     committed: Option<Offset>,
-    /// What was given out before this has had its offset in a transaction.
+    /// Records delivered before this offset are covered by an offset in a transaction.
     enrolled: Offset,
-    /// It is one of [`Places::given`].
+    /// Whether the partition is in [`Places::given`].
     is_given: bool,
-    /// Its topic is there no more.
+    /// Whether its topic was deleted.
     is_gone: bool,
 }
 
 impl Place {
-    /// Whether the group is to be told that all before `next` is done.
+    /// Returns whether `next` still has to be committed.
     fn lacks(&self, next: Offset) -> bool {
         !self.is_gone && self.committed != Some(next)
     }
 
-    /// What may be committed: no record before it is unfinished.
+    /// Returns the offset that is safe to commit: no record before it is unfinished.
     fn safe(&self) -> Offset {
         self.loans.first_unfinished().map_or(self.done, |first| first.min(self.done))
     }
@@ -82,11 +82,11 @@ impl Place {
 #[derive(Debug, Default)]
 pub(super) struct Places {
     places: BTreeMap<Partition, Place>,
-    /// Those where more may be given out than is done: few, where a record is done before the next one is given out.
+    /// Partitions that may have delivered but unfinished records. There are few if each record is finished before the next is delivered.
     given: Vec<Partition>,
-    /// Partitions went back of which records were given out whose offsets were in no transaction.
+    /// Whether a released partition had delivered records whose offsets were in no transaction.
     has_dropped: bool,
-    /// What was not committed of partitions that went back.
+    /// The uncommitted offsets of released partitions.
     forfeited: BTreeMap<Partition, Range<Offset>>,
 }
 
@@ -103,7 +103,7 @@ impl Places {
         self.places.contains_key(partition)
     }
 
-    /// Reading begins, or goes on elsewhere.
+    /// Starts reading a partition, or seeks within it.
     pub(super) fn begin(&mut self, begun: Begun) {
         let Begun { partition, offset, committed } = begun;
         let before = self.places.remove(&partition);
@@ -127,7 +127,7 @@ impl Places {
         );
     }
 
-    /// Records up to there were given out.
+    /// Records that everything before `next` was delivered.
     pub(super) fn give(&mut self, partition: &Partition, next: Offset) {
         if let Some(place) = self.places.get_mut(partition) {
             (place.given, place.is_lending) = (next, false);
@@ -135,10 +135,10 @@ impl Places {
         }
     }
 
-    /// A record was given out that is done when the program says so of it; `next` is behind it.
+    /// Records the delivery of a record that the application will finish explicitly. `next` is the offset after it.
     pub(super) fn lend(&mut self, now: Duration, loan: &Loan, next: Offset) {
         let Some(place) = self.places.get_mut(&loan.partition) else { return };
-        // What was given out in another way is not done by that.
+        // This does not finish records that were delivered without a loan.
         place.is_lending |= place.done == place.given;
         place.given = next;
         if place.is_lending {
@@ -155,18 +155,18 @@ impl Places {
         self.places.get_mut(partition).map(|place| &mut place.loans)
     }
 
-    /// Since when the record is worked on that was lent first.
+    /// Returns when processing of the oldest lent record began.
     pub(super) fn lent_since(&self) -> Option<Duration> {
         self.places.values().filter_map(|place| place.loans.since()).min()
     }
 
-    /// A record that came back unfinished, of a partition that `is_open`.
+    /// Takes a record that was returned unfinished, from a partition that `is_open`.
     pub(super) fn poll_returned(&mut self, is_open: impl Fn(&Partition) -> bool) -> Option<Record> {
         let mut open = self.places.iter_mut().filter(|(it, place)| place.loans.has_returned() && is_open(it));
         open.next()?.1.loans.poll_returned()
     }
 
-    /// There are no records at these offsets. Where all before them `is_done` by itself, so are they.
+    /// Skips offsets that have no records. If `is_done` and all earlier offsets are finished, these are finished too.
     pub(super) fn skip(&mut self, partition: &Partition, offsets: Range<Offset>, is_done: bool) {
         let Some(place) = self.places.get_mut(partition).filter(|place| place.given == offsets.start) else {
             return;
@@ -181,14 +181,14 @@ impl Places {
         self.note_given(partition);
     }
 
-    /// The offsets behind all that was given out, for a transaction; `None`, once, where others read some of that again.
+    /// Returns the offsets after all delivered records, for a transaction. Returns `None` once if other members will reread some of them.
     pub(super) fn enrol(&mut self) -> Option<Vec<GroupOffset>> {
         if core::mem::take(&mut self.has_dropped) {
             return None;
         }
         let mut offsets = Vec::new();
         for (partition, place) in self.places.iter_mut().filter(|(_, place)| !place.is_gone) {
-            // Else `done` would be committed when the partition goes back, and undo what transactions have committed.
+            // Otherwise `done` would be committed when the partition is released, undoing the commits of transactions.
             place.committed = Some(place.done);
             place.enrolled = place.given;
             offsets.push(offset_of(partition, place.given));
@@ -196,7 +196,7 @@ impl Places {
         Some(offsets)
     }
 
-    /// All that was given out is done.
+    /// Marks all delivered records as finished.
     pub(super) fn finish(&mut self) {
         for partition in self.given.drain(..) {
             if let Some(place) = self.places.get_mut(&partition) {
@@ -205,7 +205,7 @@ impl Places {
         }
     }
 
-    /// The program says how far it is. Whether it has that partition, and had it when it was given these records.
+    /// Sets the application's position. Returns whether the member owns the partition and owned it when these records were delivered.
     pub(super) fn finish_upto(&mut self, partition: &Partition, next: Offset) -> bool {
         let Some(place) = self.places.get_mut(partition).filter(|place| next >= place.begun) else {
             return false;
@@ -216,33 +216,33 @@ impl Places {
         true
     }
 
-    /// What is done of a partition, and what of that is committed.
+    /// Returns a partition's finished offset and its committed offset.
     pub(super) fn done(&self, partition: &Partition) -> Option<(Offset, Option<Offset>)> {
         self.places.get(partition).map(|place| (place.done, place.committed))
     }
 
-    /// Whether the group does not know how far it is.
+    /// Returns whether any partition has uncommitted progress.
     pub(super) fn is_behind(&self) -> bool {
         self.places.values().any(Place::is_behind)
     }
 
-    /// The same of one partition.
+    /// Returns whether the given partition has uncommitted progress.
     pub(super) fn is_behind_in(&self, partition: &Partition) -> bool {
         self.places.get(partition).is_some_and(Place::is_behind)
     }
 
-    /// Whether records were given out that the group does not know to be done.
+    /// Returns whether any delivered records are not covered by a commit.
     pub(super) fn has_unfinished(&self) -> bool {
         self.places.values().any(|place| place.lacks(place.given))
     }
 
-    /// What the group does not know yet.
+    /// Returns the offsets that have yet to be committed.
     pub(super) fn uncommitted(&self) -> Vec<GroupOffset> {
         let behind = self.places.iter().filter(|(_, place)| place.is_behind());
         behind.map(|(partition, place)| offset_of(partition, place.safe())).collect()
     }
 
-    /// The group knows that now; or never will, because the partition is gone.
+    /// Records that an offset was committed, or never will be because the partition is gone.
     pub(super) fn note_committed(&mut self, offset: &GroupOffset) {
         let partition = (Arc::from(offset.topic.as_str()), offset.partition);
         if let Some(place) = self.places.get_mut(&partition) {
@@ -250,14 +250,14 @@ impl Places {
         }
     }
 
-    /// Nothing more of it is committed: that would be of another topic of the same name.
+    /// Stops committing for a deleted partition, since a commit would apply to a new topic with the same name.
     pub(super) fn lose(&mut self, partition: &Partition) {
         if let Some(place) = self.places.get_mut(partition) {
             place.is_gone = true;
         }
     }
 
-    /// More may be given out of it than is done.
+    /// Records that a partition may have delivered but unfinished records.
     fn note_given(&mut self, partition: &Partition) {
         if let Some(place) = self.places.get_mut(partition)
             && !core::mem::replace(&mut place.is_given, true)
@@ -271,7 +271,7 @@ impl Places {
         self.given.clear();
     }
 
-    /// A partition has gone back.
+    /// Removes a released partition.
     pub(super) fn remove(&mut self, partition: &Partition) {
         let Some(place) = self.places.remove(partition) else { return };
         self.has_dropped |= place.given != place.enrolled;
@@ -282,7 +282,7 @@ impl Places {
         }
     }
 
-    /// What was not committed of partitions that went back since the last call.
+    /// Takes the uncommitted offsets of the partitions released since the last call.
     pub(super) fn take_forfeited(&mut self) -> Vec<Uncommitted> {
         let forfeited = core::mem::take(&mut self.forfeited).into_iter();
         forfeited.map(|((topic, partition), offsets)| Uncommitted { topic, partition, offsets }).collect()

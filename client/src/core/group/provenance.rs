@@ -1,4 +1,4 @@
-//! Where a dead letter comes from, as headers behind its own.
+//! The origin of a dead letter, stored in headers appended to the record's own.
 
 use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs};
 
@@ -13,29 +13,30 @@ const NAMES: [&str; 6] = [
     "dead-letter.reason",
 ];
 
-/// A longer reason is cut off.
+/// Longer reasons are truncated.
 const REASON_BYTES_MAX: usize = 1024;
 
-/// Where a dead letter was, and who gave up on it why. Each field is a header of text, named `dead-letter.` and the field's name.
+/// Where a dead letter came from, which group failed to process it, and why. Each field is a text header named `dead-letter.` plus the
+/// field's name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Provenance {
     /// The topic that it was read from.
     pub topic: String,
-    /// Its partition there.
+    /// Its original partition.
     pub partition: PartitionIndex,
-    /// Its offset there.
+    /// Its original offset.
     pub offset: Offset,
-    /// Its time there.
+    /// Its original timestamp.
     pub timestamp: TimestampMs,
-    /// The group that gave up on it.
+    /// The group that failed to process it.
     pub group: String,
-    /// Why: the first 1,024 bytes.
+    /// The reason, truncated to 1,024 bytes.
     pub reason: String,
 }
 
 impl Provenance {
-    /// What a dead letter says of itself; of the last time, if it was given up more than once. `None` for any other record.
+    /// Parses a dead letter's headers, using the latest set if it was dead-lettered more than once. Returns `None` for any other record.
     pub fn of(letter: &Record) -> Option<Self> {
         let [topic, partition, offset, timestamp, group, reason] = NAMES.map(|wanted| {
             let (_, value) = letter.headers.iter().rfind(|(name, _)| name == wanted.as_bytes())?;
@@ -51,7 +52,7 @@ impl Provenance {
         })
     }
 
-    /// The headers that a record gains.
+    /// Returns the headers to add to a record.
     pub(crate) fn headers(record: &Record, group: &str, mut reason: String) -> Vec<(&'static str, String)> {
         let end = (0..=REASON_BYTES_MAX).rfind(|&end| reason.is_char_boundary(end));
         reason.truncate(end.unwrap_or_default());

@@ -1,4 +1,4 @@
-//! What the broker's answers mean for the batches they are about: stored, again, or failed.
+//! Handles produce responses: each batch is completed, retried or failed.
 
 use core::time::Duration;
 
@@ -12,10 +12,10 @@ use crate::error::ClientError;
 use crate::progress::leaves_nothing;
 
 impl Producer {
-    /// The broker answered a request. Returns the partitions whose owner has to be asked for again.
+    /// Handles a produce response. Returns the partitions whose owner must be looked up again.
     ///
     /// # Errors
-    /// When the answer does not fit the request; its batches go again.
+    /// Returns an error if the response does not match the request. Its batches are then retried.
     pub(crate) fn handle_answer(
         &mut self,
         now: Duration,
@@ -25,14 +25,14 @@ impl Producer {
         if answer.parts.len() != batches.len() {
             self.handle_lost(batches);
             return Err(ClientError::Protocol {
-                violation: "a produce answer with other parts than its request",
+                violation: "a produce response whose parts do not match its request",
             });
         }
         let parts = batches.iter().zip(&answer.parts);
         Ok(parts.filter_map(|(batch, part)| self.handle_part(now, *batch, part)).collect())
     }
 
-    /// The broker refused a request as a whole. Returns the partitions whose owner has to be asked for again.
+    /// Handles a request that the broker rejected as a whole. Returns the partitions whose owner must be looked up again.
     pub(crate) fn handle_refused(
         &mut self,
         now: Duration,
@@ -42,18 +42,18 @@ impl Producer {
         batches.iter().filter_map(|batch| self.handle_error(now, *batch, error.clone())).collect()
     }
 
-    /// What came back of a partition may go another way, and does not wait.
+    /// Retries a partition's rejected batches without backoff, because another route is available.
     pub(crate) fn retry_at_once(&mut self, partition: PartitionId) {
         if let Some(queue) = self.queues.get_mut(&partition) {
             queue.retry_at_once();
         }
     }
 
-    /// The connection was lost before the answer, or before the socket had what is not answered.
+    /// Handles a connection that was lost before the response arrived or, with acks=0, before the request was written.
     pub(crate) fn handle_lost(&mut self, batches: &[SentBatch]) {
         for batch in batches {
             if self.config.acks == Acks::None {
-                // The broker may have closed it over this very batch: sent again, it would be refused for ever.
+                // The broker may have closed the connection because of this batch, in which case every retry would be rejected too.
                 let error = ClientError::ConnectionLost { request: "produce" };
                 self.fail(batch.partition, batch.serial, Fate::Unknown, error);
             } else if let Some(queue) = self.queues.get_mut(&batch.partition) {
@@ -63,7 +63,7 @@ impl Producer {
         }
     }
 
-    /// One batch was answered. Returns its partition if the owner has to be asked for again.
+    /// Handles the result for one batch. Returns its partition if the owner must be looked up again.
     fn handle_part(&mut self, now: Duration, sent: SentBatch, part: &ProducedPart) -> Option<PartitionId> {
         let stored = match ErrorCode::from_number(part.error) {
             Some(ErrorCode::None) => {
@@ -88,15 +88,15 @@ impl Producer {
         let gap = matches!(code, ErrorCode::OutOfOrderSequence | ErrorCode::UnknownProducer)
             && queue.explains_gap(sent.serial);
         if gap {
-            // The batch in front sets the pace; this one follows it.
+            // The earlier batch determines the backoff; this one follows it.
             queue.handle_gap(sent.serial);
             return None;
         }
         let begins_anew = !self.is_resumed
             && match code {
                 ErrorCode::UnknownProducer => queue.handle_forgotten(sent.serial),
-                // A leader was lost with records that only it had. Whoever does not wait for copies has reckoned with that. The gap
-                // proves that nothing behind it is stored, whatever became of earlier attempts.
+                // A leader was lost with records that only it had, a risk that acks=1 accepts. The gap proves that nothing after it is
+                // stored, whatever became of earlier attempts.
                 ErrorCode::OutOfOrderSequence if self.config.acks == Acks::Leader => {
                     queue.begin_anew(sent.serial)
                 }
@@ -106,7 +106,7 @@ impl Producer {
             self.identity.renew();
             return None;
         }
-        // A node whose storage failed stops: after its restart the retry is recognised if it had been stored.
+        // A node whose storage failed stops. After its restart, the retry is recognised as a duplicate if the batch had been stored.
         if code.blame() == Blame::Retry || code == ErrorCode::StorageFailed {
             let retry_at = now + self.jitter.delay(queue.attempts());
             queue.handle_retriable(sent.serial, error, retry_at);

@@ -1,14 +1,14 @@
-//! Memory of batches that are over, for those that begin: fresh memory costs a page fault every few records.
+//! Reuses the buffers of completed batches, because fresh memory costs a page fault every few records.
 
 use bytes::Bytes;
 
-/// What is kept at most: about as much as the answers of a moment give back.
+/// Maximum bytes kept: about as much as one burst of responses releases.
 const KEPT_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// How many times larger than asked for memory may be.
+/// The maximum factor by which a reused buffer may exceed the requested size.
 const TIMES_LARGER_MAX: usize = 4;
 
-/// Memory that no batch uses. Owned by one producer.
+/// The spare buffers of one producer.
 #[derive(Debug, Default)]
 pub(super) struct Buffers {
     spare: Vec<Vec<u8>>,
@@ -16,8 +16,8 @@ pub(super) struct Buffers {
 }
 
 impl Buffers {
-    /// Memory for a batch of about `bytes`; what lies in it is void. The one used last, which caches may still hold, unless
-    /// it is far larger: what small batches hold would count for nothing.
+    /// Returns an empty buffer for a batch of about `bytes`. Reuses the most recent one, which may still be in the CPU cache, unless it is
+    /// far larger: the excess held by small batches would not be accounted for.
     pub(super) fn take(&mut self, bytes: usize) -> Vec<u8> {
         let fits = |buffer: &mut Vec<u8>| buffer.capacity() / TIMES_LARGER_MAX <= bytes;
         let mut buffer = self.spare.pop_if(fits).unwrap_or_default();
@@ -27,7 +27,7 @@ impl Buffers {
         buffer
     }
 
-    /// Keeps the memory of a batch that is over, unless someone still reads it.
+    /// Keeps the buffer of a completed batch, unless it is still referenced.
     pub(super) fn give(&mut self, batch: Bytes) {
         let Ok(mut batch) = batch.try_into_mut() else { return };
         batch.clear();
@@ -38,7 +38,7 @@ impl Buffers {
         }
     }
 
-    /// Keeps nothing: who has no records has no use for it.
+    /// Frees all buffers, which a producer without records does not need.
     pub(super) fn release(&mut self) {
         *self = Self::default();
     }

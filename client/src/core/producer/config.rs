@@ -1,4 +1,4 @@
-//! What the user of a producer decides.
+//! The settings of a producer.
 
 use core::time::Duration;
 
@@ -7,9 +7,9 @@ use ringmain_wire::batch::Codec;
 /// When a produce is acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Acks {
-    /// Never: a record is over when the socket has it. What is lost behind that is not noticed, offsets are not known, and
-    /// nothing is sent twice: a connection that breaks before fails what was on it. In a cluster all of them go through one
-    /// node, which keeps their order.
+    /// Never: a record is complete once it is written to the socket. Later losses go unnoticed, offsets are unknown, and nothing is
+    /// retried: a connection that breaks earlier fails the records on it. In a cluster, all records go through one node, which preserves
+    /// their order.
     None,
     /// When the leader has it on stable storage.
     Leader,
@@ -25,20 +25,21 @@ pub struct ProducerConfig {
     pub acks: Acks,
     /// How batches are compressed. Default: [`Codec::None`].
     pub codec: Codec,
-    /// How long a batch waits for more records while nothing keeps it from being sent. Default: zero.
+    /// How long a batch that could be sent waits for more records. Default: zero.
     pub linger: Duration,
-    /// A batch is closed when the next record would make it larger, before compression. A single larger record makes a
-    /// batch of its own. Default: 128 KiB.
+    /// A batch is closed when the next record would take it above this size, before compression. A single larger record forms its own
+    /// batch. Default: 128 KiB.
     pub batch_bytes: usize,
-    /// The largest record, key, value and headers together. Default: 1 MiB.
+    /// The maximum size of a record: key, value and headers together. Default: 1 MiB.
     pub record_bytes_max: usize,
-    /// What all records without an outcome may take in memory; beyond it
-    /// [`AppendError::Full`](super::AppendError::Full), until a quarter of it is free again. Default: 32 MiB.
+    /// The maximum memory for all records without an outcome. Beyond it, appends return [`AppendError::Full`](super::AppendError::Full)
+    /// until a quarter of it is free again. Default: 32 MiB.
     pub buffer_bytes_max: usize,
-    /// Whether retries are recognised by the broker, so that a record is stored once. Without it one batch a partition
-    /// is in flight, to keep the order. Off with [`Acks::None`]. Default: true.
+    /// Whether the broker deduplicates retries, so that each record is stored once. If not, only one batch per partition is in flight, to
+    /// preserve order. Always off with [`Acks::None`]. Default: true.
     pub idempotent: bool,
-    /// How long a record may wait for its outcome, retries included; as long again for room in the buffer before that. Default: 2 minutes.
+    /// How long a record may wait for its outcome, including retries. Before that, it may wait equally long for buffer space. Default: 2
+    /// minutes.
     pub delivery_timeout: Duration,
 }
 

@@ -1,4 +1,4 @@
-//! Records to batches to requests: partitioning, lingering, order and sequences over retries, delivery reports.
+//! Turns records into batches and requests: partitioning, lingering, ordering and sequence numbers across retries, and delivery reports.
 
 mod answers;
 mod buffers;
@@ -30,7 +30,7 @@ use super::backoff::Jitter;
 use super::{ConnectionId, Latencies, Topic};
 use crate::error::ClientError;
 
-/// Names one batch in a request.
+/// Identifies one batch in a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SentBatch {
     partition: PartitionId,
@@ -43,11 +43,11 @@ pub(crate) struct ProduceCommand {
     pub(crate) body: ProduceRequest,
     pub(crate) payload: Vec<Bytes>,
     pub(crate) batches: Vec<SentBatch>,
-    /// How many of them had been sent before.
+    /// How many of the batches are retries.
     pub(crate) retried: u32,
 }
 
-/// A batch on its way into a request.
+/// A batch taken from its queue for a request.
 struct TakenBatch {
     serial: u64,
     bytes: Bytes,
@@ -59,26 +59,26 @@ struct TakenBatch {
 pub(crate) struct Producer {
     config: ProducerConfig,
     queues: BTreeMap<PartitionId, Queue>,
-    /// Those with batches, and some that had them a moment ago: the others cost nothing.
+    /// Partitions that have batches or recently had some. The others cost nothing.
     filled: BTreeSet<PartitionId>,
     sticky: BTreeMap<TopicId, PartitionIndex>,
     identity: IdentityState,
     jitter: Jitter,
     serial_next: u64,
     buffered_bytes: usize,
-    /// Somebody found no room.
+    /// Whether an append found the buffer full.
     awaits_room: bool,
     buffers: Buffers,
     deliveries: VecDeque<Delivery>,
-    /// Takes no more records.
+    /// Whether the producer has stopped accepting records.
     ended: bool,
-    /// Its identity was given to it, and is never exchanged for another.
+    /// Whether its identity was supplied by the caller, in which case it is never replaced.
     is_resumed: bool,
     /// How long its records took to be stored.
     pub(super) latencies: Latencies,
 }
 
-/// How far the producer is with getting its id.
+/// The state of the producer's request for an ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum IdentityState {
     NotNeeded,
@@ -88,7 +88,7 @@ enum IdentityState {
 }
 
 impl IdentityState {
-    /// Partitions that begin from now on do so under another one.
+    /// Requests a new identity for partitions that start from now on.
     const fn renew(&mut self) {
         if matches!(self, Self::Known(_)) {
             *self = IDENTITY_WANTED;
@@ -99,11 +99,11 @@ impl IdentityState {
 const IDENTITY_WANTED: IdentityState = IdentityState::Wanted { retry_at: Duration::ZERO, attempts: 0 };
 /// Largest request, unless a single batch is larger: more would only queue in the socket.
 const REQUEST_BYTES: usize = 1024 * 1024;
-/// What Kafka's format says where a record has no time.
+/// The value in Kafka's format for a record without a timestamp.
 const NO_TIMESTAMP: TimestampMs = TimestampMs(-1);
-/// What a record takes in memory besides its bytes.
+/// The memory overhead of a record beyond its bytes.
 const RECORD_OVERHEAD_BYTES: usize = 64;
-/// What a request takes besides its batches, with room to spare.
+/// A generous bound on the size of a request excluding its batches.
 const REQUEST_OVERHEAD_BYTES: usize = 64 * 1024;
 
 impl Producer {
@@ -128,15 +128,14 @@ impl Producer {
         }
     }
 
-    /// A producer that is, to the broker, one that there was before: see
-    /// [`ClientCore::resume_producer`](super::ClientCore::resume_producer).
+    /// Creates a producer with the identity of an earlier one: see [`ClientCore::resume_producer`](super::ClientCore::resume_producer).
     pub(crate) fn resumed(config: ProducerConfig, seed: u64, identity: ProducerIdentity) -> Self {
         let identity = Identity { producer: identity.id, epoch: identity.epoch };
         let config = ProducerConfig { idempotent: true, ..config };
         Self { identity: IdentityState::Known(identity), is_resumed: true, ..Self::new(config, seed) }
     }
 
-    /// Who it is, once the broker has said so.
+    /// Returns the producer's identity, once the broker has assigned it.
     pub(crate) const fn identity(&self) -> Option<ProducerIdentity> {
         match self.identity {
             IdentityState::Known(Identity { producer, epoch }) => {
@@ -146,50 +145,50 @@ impl Producer {
         }
     }
 
-    /// Memory taken by records without an outcome.
+    /// Returns the memory used by records without an outcome.
     pub(crate) const fn buffered_bytes(&self) -> usize {
         self.buffered_bytes
     }
 
-    /// Memory that they may take beyond that.
+    /// Returns the free space in the buffer.
     pub(crate) const fn available_bytes(&self) -> usize {
         self.config.buffer_bytes_max.saturating_sub(self.buffered_bytes)
     }
 
-    /// Whether there is room since the last call for who found none before. There is none to be waited for once the producer
-    /// has ended.
+    /// Returns whether, since the last call, space has become available after an append found none. Also true once the producer has ended,
+    /// since there is then nothing to wait for.
     pub(crate) fn take_room(&mut self) -> bool {
         (self.ended || !self.is_draining()) && core::mem::take(&mut self.awaits_room)
     }
 
-    /// A buffer that was full is so until a quarter of it is free: whoever waits would otherwise be woken for every batch,
-    /// and others would be quicker to take the room.
+    /// A full buffer counts as full until a quarter of it is free. Otherwise waiters would be woken for every batch, and other callers
+    /// would take the space first.
     const fn is_draining(&self) -> bool {
         self.awaits_room && self.buffered_bytes > self.config.buffer_bytes_max / 4 * 3
     }
 
-    /// Batches begun before this number and not settled are part of what a flush waits for.
+    /// Returns the next batch serial. A flush waits for all incomplete batches below it.
     pub(crate) const fn serial_next(&self) -> u64 {
         self.serial_next
     }
 
-    /// The oldest batch that is not settled.
+    /// Returns the serial of the oldest incomplete batch.
     pub(crate) fn oldest_serial(&self) -> Option<u64> {
         self.filled().filter_map(Queue::oldest_serial).min()
     }
 
-    /// Whether the broker says what became of a batch.
+    /// Returns whether the broker responds to this producer's batches.
     pub(crate) fn hears_answers(&self) -> bool {
         self.config.acks != Acks::None
     }
 
-    /// Topics whose batches the broker refuses without a word, by closing the connection.
+    /// Returns the topics whose batches the broker can reject only by closing the connection (acks=0).
     pub(crate) fn unanswered_topics(&self) -> impl Iterator<Item = TopicId> {
         let topics = self.queues.keys().map(|partition| partition.topic);
         topics.filter(|_| !self.hears_answers())
     }
 
-    /// Takes a record.
+    /// Appends a record to a batch.
     pub(crate) fn append(
         &mut self,
         now: Duration,
@@ -210,7 +209,7 @@ impl Producer {
                 ),
             }));
         }
-        // An empty producer takes any record, so that no limit can block one for ever.
+        // An empty producer accepts any record, so that no limit can block one forever.
         let bytes = bytes + RECORD_OVERHEAD_BYTES;
         let is_full = self.is_draining() || self.buffered_bytes + bytes > self.config.buffer_bytes_max;
         if self.buffered_bytes > 0 && is_full {
@@ -227,7 +226,7 @@ impl Producer {
         let opening = Opening { now, serial: self.serial_next, buffers: &mut self.buffers };
         let Joined { batch, place, fills } = queue.append(&self.config, opening, record, sent, bytes);
         let begins = place == 0;
-        // Without a slot the answer that frees one is what matters.
+        // Without a free slot, sending is triggered by the response that frees one.
         let is_due = (begins || fills) && queue.has_slot(in_flight_max(&self.config));
         if begins {
             self.filled.insert(partition);
@@ -240,19 +239,19 @@ impl Producer {
         Ok(Appended { batch, place, is_due })
     }
 
-    /// Takes no more records.
+    /// Stops accepting records.
     pub(crate) const fn end(&mut self) {
         self.ended = true;
     }
 
-    /// Lets every batch go as soon as its turn comes, without lingering.
+    /// Closes all open batches, so that they are sent without lingering.
     pub(crate) fn flush(&mut self) {
         for partition in &self.filled {
             self.queues.get_mut(partition).into_iter().for_each(Queue::close_open);
         }
     }
 
-    /// Whether a producer id has to be asked for now; if so, it counts as asked.
+    /// Returns whether a producer ID must be requested now, and if so marks it as requested.
     pub(crate) fn poll_identity(&mut self, now: Duration) -> bool {
         match self.identity {
             IdentityState::Wanted { retry_at, attempts } if now >= retry_at => {
@@ -263,12 +262,12 @@ impl Producer {
         }
     }
 
-    /// A producer id arrived.
+    /// Handles the response with a producer ID.
     pub(crate) fn handle_identity(&mut self, answer: &InitProducerResponse) {
         self.identity = IdentityState::Known(Identity { producer: answer.producer, epoch: answer.epoch });
     }
 
-    /// The request for a producer id came to nothing.
+    /// Handles a failed request for a producer ID.
     pub(crate) fn handle_identity_failed(&mut self, now: Duration, error: &ClientError) {
         let IdentityState::Asked { attempts } = self.identity else { return };
         let retry_at = now + self.jitter.delay(attempts);
@@ -278,14 +277,14 @@ impl Producer {
         }
     }
 
-    /// Partitions with a batch that may be sent now.
+    /// Returns the partitions with a batch that may be sent now.
     pub(crate) fn due(&self, now: Duration) -> Vec<PartitionId> {
         let rules = self.rules();
         self.filled().filter(|queue| queue.is_due(now, rules)).map(|queue| queue.partition).collect()
     }
 
-    /// One request with at most one batch of each of `partitions`, all owned by the shard behind `connection`; `None`
-    /// when nothing may be sent on it.
+    /// Builds a request with at most one batch from each of `partitions`, which the shard behind `connection` must own. Returns `None` if
+    /// nothing may be sent on it.
     pub(crate) fn poll_request(
         &mut self,
         now: Duration,
@@ -300,7 +299,7 @@ impl Producer {
             if bytes_total >= REQUEST_BYTES || parts.len() == PRODUCE_PARTS_MAX {
                 break;
             }
-            // The first may turn out smaller than it looks: compression comes last.
+            // The first batch may turn out smaller than its estimate, because compression comes last.
             let room =
                 if parts.is_empty() { usize::MAX } else { batch_bytes_max.saturating_sub(bytes_total) };
             let taken = self.take_batch(now, connection, partition, room, batch_bytes_max);
@@ -329,28 +328,28 @@ impl Producer {
         })
     }
 
-    /// A request without an answer was given to the socket: no more will be known of its batches.
+    /// Completes the batches of an acks=0 request once it is written to the socket.
     pub(crate) fn handle_sent(&mut self, now: Duration, batches: &[SentBatch]) {
         for sent in batches {
             self.handle_stored(now, *sent, Stored { base_offset: None, duplicate: false });
         }
     }
 
-    /// The broker stored a batch, or will not say.
+    /// Completes a batch that the broker stored or will not acknowledge.
     fn handle_stored(&mut self, now: Duration, sent: SentBatch, stored: Stored) {
         let Some(queue) = self.queues.get_mut(&sent.partition) else { return };
         let Some(mut batch) = queue.handle_stored(sent.serial) else { return };
         self.buffered_bytes -= batch.bytes;
         self.latencies.note(now.saturating_sub(batch.created), batch.records.len() as u32);
         let sealed = batch.take_sealed();
-        // What is compressed lies in memory that is too small for the next batch.
+        // The buffer of a compressed batch is too small for the next batch.
         if self.config.codec == Codec::None {
             self.buffers.give(sealed);
         }
         self.deliveries.push_back(queue.delivery(batch, Ok(stored)));
     }
 
-    /// The topic is gone: nothing of it can be delivered any more.
+    /// Fails all batches of a deleted topic.
     pub(crate) fn handle_topic_gone(&mut self, topic: TopicId, error: &ClientError) {
         let first = PartitionId::new(topic, PartitionIndex(0));
         let last = PartitionId::new(topic, PartitionIndex(u32::MAX));
@@ -358,7 +357,7 @@ impl Producer {
         for partition in gone {
             if let Some(mut queue) = self.queues.remove(&partition) {
                 if queue.has_identity() {
-                    // Should the same topic come back, it knows the sequences that this queue forgets.
+                    // If the same topic reappears, it still knows the sequences that this queue forgets.
                     self.identity.renew();
                 }
                 for batch in queue.take_all() {
@@ -369,7 +368,7 @@ impl Producer {
         self.sticky.remove(&topic);
     }
 
-    /// Time passed: what is older than the delivery timeout fails.
+    /// Fails batches that are older than the delivery timeout.
     pub(crate) fn handle_timeout(&mut self, now: Duration) {
         let has_batches = |partition: &PartitionId| {
             self.queues.get(partition).is_some_and(|queue| queue.oldest_serial().is_some())
@@ -392,7 +391,7 @@ impl Producer {
         }
     }
 
-    /// Everything that has no outcome yet fails.
+    /// Fails all batches that have no outcome yet.
     pub(crate) fn fail_all(&mut self, error: &ClientError) {
         let mut queues = core::mem::take(&mut self.queues);
         for queue in queues.values_mut() {
@@ -402,7 +401,7 @@ impl Producer {
         }
     }
 
-    /// The next outcome.
+    /// Returns the next delivery report.
     pub(crate) fn poll_delivery(&mut self) -> Option<Delivery> {
         if self.buffered_bytes == 0 {
             self.buffers.release();
@@ -410,7 +409,7 @@ impl Producer {
         self.deliveries.pop_front()
     }
 
-    /// When time alone changes something after `now`.
+    /// Returns the next deadline after `now`.
     pub(crate) fn deadline(&self, now: Duration) -> Option<Duration> {
         let identity = match self.identity {
             IdentityState::Wanted { retry_at, .. } if retry_at > now => Some(retry_at),
@@ -426,7 +425,7 @@ impl Producer {
         self.filled.iter().filter_map(|partition| self.queues.get(partition))
     }
 
-    /// Batches that linger keep the room that somebody waits for.
+    /// Returns the linger time, which is zero while a caller waits for the buffer space that lingering batches hold.
     const fn linger(&self) -> Duration {
         if self.awaits_room { Duration::ZERO } else { self.config.linger }
     }
@@ -443,8 +442,8 @@ impl Producer {
         }
     }
 
-    /// The next batch of a partition, if it may be sent and is not larger than `room`. One that the broker would not take
-    /// fails, and makes way for those behind it.
+    /// Takes the next batch of a partition, if it may be sent and is no larger than `room`. A batch that is too large for the broker fails,
+    /// which unblocks those behind it.
     fn take_batch(
         &mut self,
         now: Duration,
@@ -454,7 +453,7 @@ impl Producer {
         batch_bytes_max: usize,
     ) -> Option<TakenBatch> {
         loop {
-            // Anew each time: a failure may have ended the identity.
+            // Recomputed on each pass, because a failure may have invalidated the identity.
             let rules = self.rules();
             let queue = self.queues.get_mut(&partition)?;
             if !queue.is_due(now, rules) || !queue.can_use(connection) || queue.next_bytes() > room {
@@ -466,7 +465,7 @@ impl Producer {
                 && let Some(stuck) = self.sticky.get_mut(&partition.topic)
                 && *stuck == partition.index
             {
-                // A batch sent is a batch closed: keyless records move on. `stuck_to` wraps at the last partition.
+                // Sending closed the batch, so keyless records move to the next partition. `stuck_to` wraps at the last partition.
                 *stuck = PartitionIndex(stuck.get() + 1);
             }
             match sent {
@@ -492,7 +491,7 @@ impl Producer {
         }
     }
 
-    /// The partition of a record, and whether the sticky partitioner chose it.
+    /// Returns the partition for a record, and whether the sticky partitioner chose it.
     fn choose(
         &mut self,
         topic: &Topic,
@@ -511,7 +510,7 @@ impl Producer {
         Ok((PartitionId::new(topic.id, self.stuck_to(topic.id, partitions)), true))
     }
 
-    /// Where keyless records of a topic go until the batch there closes; the first is chosen by the seed.
+    /// Returns the partition that gets a topic's keyless records until its batch closes. The first is chosen by the seed.
     fn stuck_to(&mut self, topic: TopicId, partitions: u32) -> PartitionIndex {
         let jitter = &mut self.jitter;
         let stuck = self
@@ -534,7 +533,7 @@ impl Producer {
         let mut error = Some(error);
         for batch in failed {
             if batch.has_sequence() {
-                // The partition may never go on under the identity whose sequence broke.
+                // The partition must never continue under an identity whose sequence is broken.
                 self.identity.renew();
             }
             self.buffered_bytes -= batch.bytes;
@@ -542,7 +541,7 @@ impl Producer {
             self.deliveries.push_back(queue.delivery(batch, Err(error)));
         }
         if self.is_resumed {
-            // Under another identity the rest would be stored again when somebody resumes this one.
+            // Under a new identity, the remaining records would be stored again if this identity is later resumed.
             self.ended = true;
             self.fail_all(&ClientError::OrderBroken);
         }
@@ -554,10 +553,10 @@ impl Producer {
     }
 }
 
-/// How long a broker may wait for replicas before it answers; less than the client waits for the answer.
+/// How long a broker may wait for replicas before it responds; less than the client waits for the response.
 const ANSWER_TIMEOUT_MS: u32 = 20_000;
 
-/// Batches of a partition that may be on their way at once.
+/// Returns the maximum number of in-flight batches per partition.
 fn in_flight_max(config: &ProducerConfig) -> usize {
     if config.idempotent || config.acks == Acks::None { IN_FLIGHT_MAX } else { 1 }
 }

@@ -1,4 +1,4 @@
-//! The records of one transaction on their way: batches by partition, of which one at a time is sent.
+//! Buffers the records of one transaction in batches per partition, and sends one batch per partition at a time.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,18 +12,18 @@ use super::{AppendError, ProduceRecord, ProducerConfig, RECORD_OVERHEAD_BYTES, r
 use crate::core::Topic;
 use crate::error::ClientError;
 
-/// What a transaction has taken and the broker has not stored yet. Owned by that transaction.
+/// The records that a transaction has accepted and the broker has not stored yet. Owned by that transaction.
 #[derive(Debug)]
 pub(crate) struct Outbox {
     config: ProducerConfig,
     holder: Incarnation,
     queues: BTreeMap<PartitionId, Queue>,
-    /// How often records without a key have moved on to the next partition.
+    /// How often keyless records have moved on to the next partition.
     moves: BTreeMap<TopicId, u64>,
-    /// Says where they begin.
+    /// Selects the first partition for keyless records.
     seed: u64,
     buffered_bytes: usize,
-    /// Somebody waits for what is there: nothing lingers.
+    /// Whether a caller is waiting for the buffered records, so that nothing lingers.
     is_hurried: bool,
     failure: Option<ClientError>,
 }
@@ -32,24 +32,24 @@ pub(crate) struct Outbox {
 struct Queue {
     batches: VecDeque<Gathered>,
     sequence_next: i32,
-    /// Somebody asks for its batches until there are none.
+    /// Whether a task is sending this queue's batches until none are left.
     is_carried: bool,
 }
 
-/// A batch, and what it takes of the buffer.
+/// A batch and the buffer space that it uses.
 #[derive(Debug)]
 pub(crate) struct Gathered {
     pub(crate) builder: BatchBuilder,
     pub(crate) bytes: usize,
 }
 
-/// What follows from a record that was taken.
+/// The result of appending a record.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Placed {
     pub(crate) partition: PartitionId,
-    /// Nobody asks for the batches of that partition yet.
+    /// Whether a task must be started to send this partition's batches.
     pub(crate) needs_carrier: bool,
-    /// The batch before its own is full.
+    /// Whether the batch before the record's own is full.
     pub(crate) closes_batch: bool,
 }
 
@@ -67,28 +67,28 @@ impl Outbox {
         }
     }
 
-    /// Why the transaction cannot be committed any more.
+    /// Returns the error that prevents the transaction from committing.
     pub(crate) const fn failure(&self) -> Option<&ClientError> {
         self.failure.as_ref()
     }
 
-    /// Whether all that was taken is stored, or never will be.
+    /// Returns whether all accepted records are stored or never will be.
     pub(crate) const fn is_settled(&self) -> bool {
         self.buffered_bytes == 0 || self.failure.is_some()
     }
 
-    /// Whether [`Outbox::append`] would not say that it is full. An empty one takes any record.
+    /// Returns whether [`Outbox::append`] has space for the record. An empty outbox accepts any record.
     pub(crate) fn has_room_for(&self, record: &ProduceRecord<'_>) -> bool {
         let bytes = record_bytes(record) + RECORD_OVERHEAD_BYTES;
         self.is_settled() || self.buffered_bytes + bytes <= self.config.buffer_bytes_max
     }
 
-    /// Whether there is no reason to wait for more records of a partition.
+    /// Returns whether a partition's next batch should be sent without waiting for more records.
     pub(crate) fn is_due(&self, partition: PartitionId) -> bool {
         self.is_hurried || self.queues.get(&partition).is_none_or(|queue| queue.batches.len() != 1)
     }
 
-    /// Takes a record, into the partition that any producer would choose.
+    /// Appends a record, choosing its partition as a normal producer would.
     pub(crate) fn append(
         &mut self,
         topic: &Topic,
@@ -136,12 +136,12 @@ impl Outbox {
         })
     }
 
-    /// Lets everything go without lingering.
+    /// Sends all batches without lingering.
     pub(crate) const fn hurry(&mut self) {
         self.is_hurried = true;
     }
 
-    /// The next batch of a partition, once the one before is stored. After `None` the partition needs a carrier again.
+    /// Takes the next batch of a partition; call it once the previous one is stored. After `None`, the partition needs a new sending task.
     pub(crate) fn poll_batch(&mut self, partition: PartitionId) -> Option<Gathered> {
         let queue = self.queues.get_mut(&partition)?;
         let batch = queue.batches.pop_front();
@@ -149,12 +149,12 @@ impl Outbox {
         batch
     }
 
-    /// The broker has stored a batch that took so much of the buffer.
+    /// Releases the buffer space of a stored batch.
     pub(crate) const fn handle_stored(&mut self, bytes: usize) {
         self.buffered_bytes -= bytes;
     }
 
-    /// Something of the transaction has failed: nothing more is sent.
+    /// Fails the transaction: nothing more is sent.
     pub(crate) fn handle_failed(&mut self, error: ClientError) {
         self.failure.get_or_insert(error);
         self.queues.clear();
@@ -189,7 +189,7 @@ impl Outbox {
         Ok(after(moves))
     }
 
-    /// Whether the last batch of a partition would become too large.
+    /// Returns whether adding `bytes` would make a partition's last batch too large.
     fn is_full_for(&self, partition: PartitionId, bytes: usize) -> bool {
         let last = self.queues.get(&partition).and_then(|queue| queue.batches.back());
         last.is_some_and(|last| last.builder.size_estimate_bytes() + bytes > self.config.batch_bytes)

@@ -1,4 +1,4 @@
-//! The batches of one partition, from the first record to the broker's answer, in the order of the records.
+//! The batches of one partition, in record order, from their first record until the broker's response.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -16,7 +16,7 @@ use crate::core::tries::Tries;
 use crate::error::ClientError;
 use crate::progress::Progress;
 
-/// Batches of one partition that may be on their way at once; as many as a broker remembers to recognise duplicates.
+/// Maximum in-flight batches per partition: as many as a broker remembers to detect duplicates.
 pub(super) const IN_FLIGHT_MAX: usize = 5;
 
 /// A producer id and its epoch.
@@ -26,29 +26,29 @@ pub(crate) struct Identity {
     pub(crate) epoch: ProducerEpoch,
 }
 
-/// One batch and what became of it so far.
+/// One batch and its delivery state.
 #[derive(Debug)]
 pub(super) struct Batch {
-    /// Names it among all batches of the producer, in the order in which they were begun.
+    /// Identifies the batch among all batches of the producer, in creation order.
     pub(super) serial: u64,
     content: Content,
     pub(super) records: Vec<SentRecord>,
-    /// What its records count against the producer's buffer.
+    /// The bytes that its records count against the producer's buffer.
     pub(super) bytes: usize,
     pub(super) created: Duration,
-    /// Takes no more records and waits no longer for them.
+    /// Whether the batch has stopped accepting and waiting for records.
     closed: bool,
-    /// Assigned when it is first sent, kept over every retry.
+    /// Assigned when the batch is first sent, and kept across retries.
     sequence: Option<ProducerSequence>,
-    /// Its number among the sequences of the partition; without meaning before it has one.
+    /// Its index among the partition's sequenced batches; meaningless until it has a sequence.
     ordinal: u64,
     in_flight: bool,
-    /// An earlier attempt under this sequence had no answer, or one that leaves it open.
+    /// Whether an earlier attempt with this sequence got no response, or an inconclusive one.
     may_be_stored: bool,
-    /// An earlier attempt was refused by a node that may have given it to others before it lost the lead. If so, the next leader
-    /// has it, and knows the producer.
+    /// Whether an earlier attempt was rejected by a node that may have replicated it before losing leadership. If it did, the next leader
+    /// has the batch and knows the producer.
     may_be_copied: bool,
-    /// All attempts, under whichever sequence: what its records are told when it fails.
+    /// All attempts, under any sequence; used to report progress if the batch fails.
     tries: Tries,
 }
 
@@ -58,7 +58,7 @@ enum Content {
     Sealed(Bytes),
 }
 
-/// What a partition needs to decide what may be sent.
+/// The settings that a partition needs to decide what may be sent.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SendRules {
     pub(super) linger: Duration,
@@ -68,18 +68,18 @@ pub(super) struct SendRules {
     pub(super) identity: Option<Identity>,
 }
 
-/// One partition's part of a producer. Batches leave at the front; those in flight are the first ones, except while a
-/// failed one waits for those behind it to come back.
+/// A producer's queue for one partition. Batches leave at the front. Those in flight come first, except while a failed batch waits for the
+/// responses to later ones.
 #[derive(Debug)]
 pub(super) struct Queue {
     pub(super) partition: PartitionId,
     topic: Arc<str>,
     batches: VecDeque<Batch>,
-    /// The connection that carries what is in flight: another one could overtake it.
+    /// The connection of the in-flight batches. A batch on another connection could overtake them.
     in_flight_on: Option<ConnectionId>,
-    /// A batch failed while later ones were in flight: nothing is sent until they have come back.
+    /// Whether a batch failed while later ones were in flight. Nothing is sent until those have completed.
     draining: bool,
-    /// One of those that have come back since then was refused for a while.
+    /// Whether a batch has been rejected with a retriable error since draining began.
     is_refused: bool,
     attempts: u32,
     retry_at: Duration,
@@ -87,30 +87,30 @@ pub(super) struct Queue {
     sequence_next: ProducerSequence,
     ordinal_next: u64,
     last_error: Option<ClientError>,
-    /// Records and bytes of the batch sealed last: the next one is likely to need as much.
+    /// Record count and size of the last sealed batch, as a capacity hint for the next.
     sealed_records: usize,
     sealed_bytes: usize,
 }
 
-/// Which batch a record came into.
+/// The batch that a record was added to.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Joined {
     pub(super) batch: BatchSerial,
-    /// Its place there, from 0.
+    /// The record's index in the batch.
     pub(super) place: u32,
-    /// Whether the batch takes no more.
+    /// Whether the batch is now full.
     pub(super) fills: bool,
 }
 
-/// What a batch begins with, if one has to be begun.
+/// What is needed to open a new batch, if one is required.
 pub(super) struct Opening<'a> {
     pub(super) now: Duration,
-    /// Its name.
+    /// The new batch's serial.
     pub(super) serial: u64,
     pub(super) buffers: &'a mut Buffers,
 }
 
-/// Whether a batch that failed for good may have been stored all the same.
+/// Whether a batch that failed permanently may have been stored anyway.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
     NotStored,
@@ -137,17 +137,17 @@ impl Queue {
         }
     }
 
-    /// Whether there is a batch that takes records.
+    /// Returns whether there is an open batch.
     pub(super) fn has_open(&self) -> bool {
         self.open_bytes().is_some()
     }
 
-    /// Whether there is a batch that takes records, but not one that counts `bytes`.
+    /// Returns whether there is an open batch that has no space for `bytes` more.
     pub(super) fn is_full_for(&self, bytes: usize, config: &ProducerConfig) -> bool {
         self.open_bytes().is_some_and(|open| open + bytes > config.batch_bytes)
     }
 
-    /// Adds a record to the open batch, or to a new one where it does not fit.
+    /// Adds a record to the open batch, or to a new one if it does not fit.
     pub(super) fn append(
         &mut self,
         config: &ProducerConfig,
@@ -158,7 +158,7 @@ impl Queue {
     ) -> Joined {
         if !self.has_open() || self.is_full_for(bytes, config) {
             self.close_open();
-            // Rounded up: one that is a little larger must not be moved for that.
+            // Round the size up, so that a slightly larger batch needs no reallocation.
             let Opening { now, serial, buffers } = opening;
             let buffer = buffers.take(HEADER_BYTES + self.sealed_bytes.next_power_of_two());
             self.batches.push_back(Batch {
@@ -186,19 +186,19 @@ impl Queue {
         Joined { batch: BatchSerial(batch.serial), place, fills: batch.closed }
     }
 
-    /// Lets the open batch go as soon as its turn comes.
+    /// Closes the open batch, so that it is sent without lingering.
     pub(super) fn close_open(&mut self) {
         if let Some(batch) = self.batches.back_mut() {
             batch.closed = true;
         }
     }
 
-    /// The oldest batch that is not settled.
+    /// Returns the serial of the oldest incomplete batch.
     pub(super) fn oldest_serial(&self) -> Option<u64> {
         self.batches.front().map(|batch| batch.serial)
     }
 
-    /// Whether a batch may be sent now, on a connection that [`Queue::can_use`] accepts.
+    /// Returns whether a batch may be sent now, on a connection that [`Queue::can_use`] accepts.
     pub(super) fn is_due(&self, now: Duration, rules: SendRules) -> bool {
         let in_flight = self.in_flight();
         if in_flight >= rules.in_flight_max || now < self.retry_at || (self.draining && in_flight > 0) {
@@ -208,13 +208,13 @@ impl Queue {
         if rules.idempotent && batch.sequence.is_none() {
             match self.identity {
                 Some(_) => {}
-                // A fresh identity begins only when nothing of the last one is left in front of it.
+                // A new identity is used only once no batch of the previous one is in flight.
                 None if in_flight > 0 || rules.identity.is_none() => return false,
                 None => {}
             }
         }
-        // A retry may be refused though its batch is stored, and later ones accepted meanwhile: the oldest must stay
-        // among those that the broker remembers.
+        // A retry may be rejected although its batch is stored, while later batches are accepted. The oldest batch must therefore stay
+        // within the window that the broker remembers.
         let oldest = &self.batches[0];
         let ordinal = if batch.sequence.is_some() { batch.ordinal } else { self.ordinal_next };
         if oldest.sequence.is_some() && ordinal - oldest.ordinal >= IN_FLIGHT_MAX as u64 {
@@ -223,22 +223,22 @@ impl Queue {
         batch.closed || now >= batch.created.saturating_add(rules.linger)
     }
 
-    /// Whether one more batch may be in flight.
+    /// Returns whether one more batch may be in flight.
     pub(super) fn has_slot(&self, in_flight_max: usize) -> bool {
         self.in_flight() < in_flight_max
     }
 
-    /// Whether a batch sent on `connection` stays behind those that are in flight.
+    /// Returns whether a batch sent on `connection` cannot overtake those in flight.
     pub(super) fn can_use(&self, connection: ConnectionId) -> bool {
         self.in_flight() == 0 || self.in_flight_on == Some(connection)
     }
 
-    /// Whether the next batch to be sent was sent before.
+    /// Returns whether the next batch to be sent was sent before.
     pub(super) fn is_retry(&self) -> bool {
         matches!(self.batches.get(self.in_flight()), Some(Batch { content: Content::Sealed(_), .. }))
     }
 
-    /// Size of the next batch to be sent, before compression if it never was.
+    /// Returns the size of the next batch to be sent, before compression if it is not sealed yet.
     pub(super) fn next_bytes(&self) -> usize {
         match self.batches.get(self.in_flight()).map(|batch| &batch.content) {
             Some(Content::Open(builder)) => builder.size_estimate_bytes(),
@@ -247,10 +247,10 @@ impl Queue {
         }
     }
 
-    /// Takes the next batch to be sent, as its bytes; [`Queue::is_due`] has said that there is one.
+    /// Marks the next batch as in flight and returns its serial and bytes. [`Queue::is_due`] must have returned true.
     ///
     /// # Errors
-    /// When it cannot be built; it has to be dropped.
+    /// Returns an error if the batch cannot be built. The caller must then drop it.
     pub(super) fn send(
         &mut self,
         rules: SendRules,
@@ -270,7 +270,7 @@ impl Queue {
             Content::Open(mut builder) => {
                 self.sealed_records = batch.records.len();
                 self.sealed_bytes = builder.size_estimate_bytes();
-                // Before the checksum, which covers it.
+                // Set the producer before computing the checksum, which covers it.
                 if let Some((identity, sequence)) = identity {
                     builder.set_producer(identity.producer, identity.epoch, sequence);
                 }
@@ -301,7 +301,7 @@ impl Queue {
         self.batches.remove(place).expect("send has looked at it")
     }
 
-    /// The broker stored a batch, or will not say (acks=0). `None` when it was given up meanwhile.
+    /// Removes a batch that the broker stored or will not acknowledge (acks=0). Returns `None` if it was already abandoned.
     pub(super) fn handle_stored(&mut self, serial: u64) -> Option<Batch> {
         let place = self.place(serial)?;
         self.attempts = 0;
@@ -309,7 +309,7 @@ impl Queue {
         self.batches.remove(place)
     }
 
-    /// An attempt came to nothing: it is made again at `retry_at`, after those in flight behind it have come back.
+    /// Handles a retriable failure: the batch is resent at `retry_at`, after the later in-flight batches have completed.
     pub(super) fn handle_retriable(&mut self, serial: u64, error: ClientError, retry_at: Duration) {
         let Some(place) = self.place(serial) else { return };
         let batch = &mut self.batches[place];
@@ -317,7 +317,7 @@ impl Queue {
         batch.may_be_stored |= matches!(error.code(), ErrorCode::TimedOut | ErrorCode::StorageFailed);
         batch.may_be_copied |= error.code() == ErrorCode::NotLeader;
         self.draining = true;
-        // Those that were under way together have failed together: the others do not make the wait longer.
+        // Batches that were in flight together fail together, so only the first one increases the backoff.
         if !core::mem::replace(&mut self.is_refused, true) {
             self.attempts += 1;
             self.retry_at = retry_at;
@@ -325,12 +325,12 @@ impl Queue {
         self.last_error = Some(error);
     }
 
-    /// What came back does not wait: it was no failure.
+    /// Clears the backoff, because the rejection was not a failure.
     pub(super) fn retry_at_once(&mut self) {
         (self.attempts, self.retry_at) = (0, Duration::ZERO);
     }
 
-    /// The connection was lost with a batch in flight: whether it was stored is not known, and it goes again.
+    /// Handles a connection that was lost with a batch in flight. The batch may have been stored, and is resent.
     pub(super) fn handle_lost(&mut self, serial: u64) {
         if let Some(place) = self.place(serial) {
             self.batches[place].may_be_stored = true;
@@ -338,7 +338,7 @@ impl Queue {
         }
     }
 
-    /// The broker refused a batch because one in front of it is missing: it goes again behind that one.
+    /// Handles a batch that was rejected because an earlier one is missing. It is resent after that one.
     pub(super) fn handle_gap(&mut self, serial: u64) {
         if let Some(place) = self.place(serial) {
             self.batches[place].in_flight = false;
@@ -346,14 +346,14 @@ impl Queue {
         }
     }
 
-    /// The broker knows the producer no more, because many others have come since it sent the last batch, and refused this one.
-    /// Whether all goes again under a fresh identity: not where something may be stored under the former.
+    /// Handles a batch that was rejected because the broker has evicted this producer in favour of many newer ones. Returns whether all
+    /// batches are resent under a new identity, which is not done if any may be stored under the old one.
     pub(super) fn handle_forgotten(&mut self, serial: u64) -> bool {
         !self.batches.iter().any(|batch| batch.may_be_stored) && self.begin_anew(serial)
     }
 
-    /// Nothing from this batch on is stored. Whether all goes again under a fresh identity: not where this one was given up meanwhile,
-    /// for that says nothing of the others.
+    /// Restarts the sequence, given that nothing from this batch on is stored. Returns whether all batches are resent under a new identity.
+    /// They are not if this batch was already abandoned, since its rejection then says nothing about the others.
     pub(super) fn begin_anew(&mut self, serial: u64) -> bool {
         let oldest = self.batches.front().filter(|oldest| oldest.serial == serial);
         let follows =
@@ -370,38 +370,38 @@ impl Queue {
         true
     }
 
-    /// Nothing of an attempt is stored.
+    /// Records that an attempt stored nothing.
     pub(super) fn note_refused(&mut self, serial: u64) {
         if let Some(place) = self.place(serial) {
             self.batches[place].tries.handle_refused();
         }
     }
 
-    /// No answer came: worth telling unless the broker had said more before.
+    /// Records a lost connection as the last error, unless the broker already reported a more specific one.
     pub(super) fn note_connection_lost(&mut self) {
         self.last_error.get_or_insert(ClientError::ConnectionLost { request: "produce" });
     }
 
-    /// Whether a gap before this batch is explained by a batch that failed before it, and closes by sending again.
+    /// Returns whether a gap before this batch is due to an earlier failed batch, so that resending closes it.
     pub(super) fn explains_gap(&self, serial: u64) -> bool {
         self.place(serial).is_some_and(|place| place > 0 || self.batches[place].sequence.is_none())
     }
 
-    /// A batch failed for good. Returns it, and those that have to fail with it.
+    /// Removes a batch that failed permanently. Returns it and the batches that must fail with it.
     pub(super) fn handle_failed(&mut self, serial: u64, fate: Fate) -> Vec<Batch> {
         let Some(place) = self.place(serial) else { return Vec::new() };
         let failed = self.batches.remove(place).expect("found above");
         let broke_sequence = failed.sequence.is_some();
-        // What is refused now may have been taken before, and those behind it with it.
+        // A batch rejected now may have been accepted earlier, along with those after it.
         let fate = if failed.may_be_stored || failed.may_be_copied { Fate::Unknown } else { fate };
         let mut taken = vec![failed];
         if broke_sequence {
-            // What was sent behind it would leave a gap: this partition goes on under a fresh identity.
+            // Later batches would leave a sequence gap, so this partition continues under a new identity.
             self.identity = None;
             self.sequence_next = ProducerSequence(0);
             self.draining = true;
             match fate {
-                // The gap proves that nothing behind it was stored: it takes new sequences when it goes again.
+                // The gap proves that no later batch was stored, so they get new sequences when resent.
                 Fate::NotStored => {
                     for batch in self.batches.iter_mut().skip(place) {
                         (batch.sequence, batch.may_be_stored, batch.may_be_copied) = (None, false, false);
@@ -417,43 +417,43 @@ impl Queue {
         taken
     }
 
-    /// The oldest batch, when it is older than `timeout`.
+    /// Returns the serial of the oldest batch, if it is older than `timeout`.
     pub(super) fn expired(&self, now: Duration, timeout: Duration) -> Option<u64> {
         let expired = |batch: &&Batch| now >= batch.created.saturating_add(timeout);
         self.batches.front().filter(expired).map(|batch| batch.serial)
     }
 
-    /// Why the oldest batch was not delivered at the last attempt.
+    /// Returns the error of the last attempt to deliver the oldest batch.
     pub(super) fn last_error(&self) -> Option<&ClientError> {
-        // The loss of a connection with an earlier batch would put in doubt what is certain of this one.
+        // A connection lost with an earlier batch must not cast doubt on this batch if its fate is certain.
         let is_certain =
             self.batches.front().is_some_and(|batch| batch.tries.progress() != Progress::Unknown);
         self.last_error.as_ref().filter(|error| !(is_certain && error.code() == ErrorCode::TimedOut))
     }
 
-    /// The same refusal with the topic's name where the broker, which knows only an id, has said nothing.
+    /// Adds the topic's name to an error from the broker, which knows only the topic ID.
     pub(super) fn named(&self, error: ClientError) -> ClientError {
         error.naming_topic(&self.topic)
     }
 
-    /// How often in a row attempts came to nothing.
+    /// Returns the number of consecutive failed attempts.
     pub(super) const fn attempts(&self) -> u32 {
         self.attempts
     }
 
-    /// Whether the broker knows it by sequences.
+    /// Returns whether the queue has sent batches with sequence numbers under an identity.
     pub(super) const fn has_identity(&self) -> bool {
         self.identity.is_some()
     }
 
-    /// Takes everything.
+    /// Removes and returns all batches.
     pub(super) fn take_all(&mut self) -> Vec<Batch> {
         self.identity = None;
         self.sequence_next = ProducerSequence(0);
         self.batches.drain(..).collect()
     }
 
-    /// When time alone changes something after `now`.
+    /// Returns the next deadline after `now`.
     pub(super) fn deadline(&self, now: Duration, linger: Duration, timeout: Duration) -> Option<Duration> {
         let expires = self.batches.front()?.created.saturating_add(timeout);
         let open = self.batches.back().filter(|batch| !batch.closed);
@@ -461,7 +461,7 @@ impl Queue {
         [Some(expires), lingers, Some(self.retry_at)].into_iter().flatten().filter(|&at| at > now).min()
     }
 
-    /// What became of a batch of this partition.
+    /// Builds the delivery report for a batch of this partition.
     pub(super) fn delivery(&self, batch: Batch, outcome: Result<Stored, ClientError>) -> Delivery {
         Delivery {
             batch: BatchSerial(batch.serial),
@@ -472,7 +472,7 @@ impl Queue {
         }
     }
 
-    /// Bytes of the batch that takes records, header included and before compression.
+    /// Returns the size of the open batch, including the header and before compression.
     fn open_bytes(&self) -> Option<usize> {
         let batch = self.batches.back().filter(|batch| !batch.closed)?;
         match &batch.content {
@@ -491,12 +491,12 @@ impl Queue {
 }
 
 impl Batch {
-    /// Whether it was sent under an identity, and what follows it depends on it.
+    /// Returns whether the batch was sent under an identity, so that later batches depend on it.
     pub(super) const fn has_sequence(&self) -> bool {
         self.sequence.is_some()
     }
 
-    /// The bytes that were sent, which nobody needs again once it is stored.
+    /// Takes the bytes that were sent, which are not needed once the batch is stored.
     pub(super) fn take_sealed(&mut self) -> Bytes {
         match &mut self.content {
             Content::Open(_) => Bytes::new(),
@@ -505,7 +505,7 @@ impl Batch {
     }
 }
 
-/// A sealed batch that goes on under another identity.
+/// Restamps a sealed batch with a new identity and sequence.
 fn stamped(batch: Bytes, identity: Identity, sequence: ProducerSequence) -> Bytes {
     let mut batch = batch.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
     stamp_producer(&mut batch, identity.producer, identity.epoch, sequence);

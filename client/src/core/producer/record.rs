@@ -1,4 +1,4 @@
-//! What a producer takes, and what it tells of it.
+//! The records that a producer accepts and the delivery reports that it returns.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::error::ClientError;
 pub struct ProduceRecord<'a> {
     /// Its partition; `None` lets the key decide, or the sticky partitioner when there is no key either.
     pub partition: Option<PartitionIndex>,
-    /// Its timestamp; `None` is the time at which it is sent. The core has no clock: there it is a record without a time.
+    /// Its timestamp; `None` means the time of sending. The core has no clock, so there `None` means a record without a timestamp.
     pub timestamp: Option<TimestampMs>,
     /// Its key.
     pub key: Option<&'a [u8]>,
@@ -22,66 +22,66 @@ pub struct ProduceRecord<'a> {
 }
 
 impl<'a> ProduceRecord<'a> {
-    /// A record with that value.
+    /// Creates a record with the given value.
     pub fn new(value: &'a (impl AsRef<[u8]> + ?Sized)) -> Self {
         Self { value: Some(value.as_ref()), ..Self::default() }
     }
 
-    /// A record without a value: on a compacted topic the key is deleted.
+    /// Creates a record without a value, which deletes the key on a compacted topic.
     pub fn tombstone(key: &'a (impl AsRef<[u8]> + ?Sized)) -> Self {
         Self { key: Some(key.as_ref()), ..Self::default() }
     }
 
-    /// The same with a key. Records with equal keys share a partition, and so keep their order.
+    /// Sets the key. Records with equal keys go to the same partition, and so keep their order.
     #[must_use]
     pub fn key(self, key: &'a (impl AsRef<[u8]> + ?Sized)) -> Self {
         Self { key: Some(key.as_ref()), ..self }
     }
 
-    /// The same for that partition, whatever its key.
+    /// Sets the partition, regardless of the key.
     #[must_use]
     pub const fn partition(self, partition: PartitionIndex) -> Self {
         Self { partition: Some(partition), ..self }
     }
 
-    /// The same with a timestamp of the caller's.
+    /// Sets the timestamp.
     #[must_use]
     pub const fn timestamp(self, timestamp: TimestampMs) -> Self {
         Self { timestamp: Some(timestamp), ..self }
     }
 
-    /// The same with headers.
+    /// Sets the headers.
     #[must_use]
     pub const fn headers(self, headers: &'a [(&'a [u8], Option<&'a [u8]>)]) -> Self {
         Self { headers, ..self }
     }
 }
 
-/// Chosen by the caller of `append`, given back with the record's outcome.
+/// A tag chosen by the caller of `append` and returned with the record's outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RecordTag(pub u64);
 
 /// A record within a [`Delivery`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SentRecord {
-    /// What the caller named it.
+    /// The caller's tag.
     pub tag: RecordTag,
-    /// The timestamp it was sent with; readers get another where the topic has its records' time from the broker
+    /// The timestamp it was sent with. Readers see a different one if the broker assigns the topic's timestamps
     /// (`message.timestamp.type=LogAppendTime`).
     pub timestamp: TimestampMs,
 }
 
-/// Who a producer is to the broker, which knows its records by this and their number.
+/// A producer's identity. The broker identifies records by this and their sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerIdentity {
     /// Its id.
     pub id: ProducerId,
-    /// Which producer of that id it is; the broker takes no more records of earlier ones.
+    /// The epoch of that ID. The broker rejects records from earlier epochs.
     pub epoch: ProducerEpoch,
 }
 
 impl ProducerIdentity {
-    /// The next producer of the same id, whose records are numbered anew; `None` behind the last.
+    /// Returns the next epoch of the same ID, whose sequence numbers restart, or `None` after the last epoch.
     #[must_use]
     pub fn next(self) -> Option<Self> {
         let epoch = self.epoch.get().checked_add(1)?;
@@ -89,26 +89,26 @@ impl ProducerIdentity {
     }
 }
 
-/// Names a batch among all of one producer.
+/// Identifies a batch among all batches of one producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BatchSerial(pub u64);
 
-/// Where a record was taken to.
+/// Where a record was appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
     /// The batch that will carry it.
     pub batch: BatchSerial,
-    /// Its place in there, from 0.
+    /// The record's index in the batch, from 0.
     pub place: u32,
-    /// Whether [`ClientCore::poll_effect`](crate::core::ClientCore::poll_effect) may have something to do because of it.
-    /// Records that join a batch never do.
+    /// Whether the record may have given [`ClientCore::poll_effect`](crate::core::ClientCore::poll_effect) work to do. Records that merely
+    /// join a batch never do.
     pub is_due: bool,
 }
 
-/// What became of one batch. Batches of a partition are reported in the order of their records.
+/// The outcome of one batch. Batches of a partition are reported in record order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delivery {
-    /// Which one.
+    /// The batch's serial.
     pub batch: BatchSerial,
     /// The topic.
     pub topic: Arc<str>,
@@ -116,34 +116,34 @@ pub struct Delivery {
     pub partition: PartitionIndex,
     /// Its records in their order.
     pub records: Vec<SentRecord>,
-    /// Stored, or why not.
+    /// Where the batch was stored, or the error.
     pub outcome: Result<Stored, ClientError>,
 }
 
 /// Where a batch was stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stored {
-    /// Offset of its first record, the others follow; `None` with [`Acks::None`](super::Acks::None), or for a duplicate
-    /// so old that the broker no longer knows.
+    /// Offset of its first record; the others follow consecutively. `None` with [`Acks::None`](super::Acks::None), or for a duplicate so
+    /// old that the broker no longer knows its offset.
     pub base_offset: Option<Offset>,
-    /// An earlier attempt had stored it; its answer was lost.
+    /// Whether an earlier attempt, whose response was lost, had already stored the batch.
     pub duplicate: bool,
 }
 
 impl Stored {
-    /// Offset of the batch's record number `place`, from 0.
+    /// Returns the offset of the record at index `place` in the batch.
     pub fn offset(&self, place: u32) -> Option<Offset> {
         self.base_offset.map(|base| base.plus(place))
     }
 }
 
-/// Why a record was not taken. The first two pass.
+/// The reason a record was not accepted. The first two variants are temporary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AppendError {
-    /// The buffer is full: deliveries make room.
+    /// The buffer is full. Deliveries free space.
     Full,
-    /// The topic is not known yet: it has been asked for.
+    /// The topic is not known yet; its metadata has been requested.
     AwaitingMetadata,
-    /// It cannot be produced.
+    /// The record cannot be produced.
     Refused(ClientError),
 }

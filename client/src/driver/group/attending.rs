@@ -1,4 +1,4 @@
-//! The task that does what a member wants, one thing after another.
+//! The task that drives a group member by running its tasks one at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,24 +18,24 @@ use crate::core::group::{Aside, Counted, Member, Partition, Task};
 use crate::core::{ConsumerKey, Topic};
 use crate::error::ClientError;
 
-/// A member that is attended to.
+/// The context of the task that drives one member.
 pub(super) struct Attending {
     pub(super) client: Client,
     pub(super) consumer: Consumer,
     pub(super) config: GroupConfig,
     pub(super) group: String,
-    /// Topics as they were when the member began: other partitions than theirs are new to its group.
+    /// The topics' metadata when the member started. Any other partitions are new to its group.
     pub(super) known: BTreeMap<String, Arc<Topic>>,
     pub(super) bell: Arc<Notify>,
 }
 
-/// Tells the program that nobody attends to its member any more.
+/// On drop, notifies the application that its member is no longer being driven.
 struct Ending(Client, ConsumerKey);
 
 impl Drop for Ending {
     fn drop(&mut self) {
         let shared = self.0.shared();
-        // Otherwise a bug has struck, and this is part of the clearing up.
+        // A poisoned lock means that a bug caused a panic, and this is part of the cleanup.
         if let Ok(mut state) = shared.state.lock()
             && let Some(attendance) = state.members.get_mut(&self.1)
         {
@@ -50,9 +50,9 @@ impl Drop for Ending {
 }
 
 impl Attending {
-    /// Attends to the member until it is over.
+    /// Drives the member until it has ended.
     pub(super) async fn attend_on(self) {
-        // Also a listener that panics ends it: whoever waits for records must not wait on.
+        // A panicking listener also ends the member, so that callers waiting for records do not hang.
         let _ending = Ending(self.client.clone(), self.consumer.key());
         loop {
             let Some((task, waiters)) = self.poll(Member::poll_task) else { return };
@@ -72,12 +72,12 @@ impl Attending {
                     if let Ok(topics) = &counted
                         && self.tell(|member, _| member.leads_as_before()) == Some(true)
                     {
-                        // They may have grown while it was away.
+                        // The topics may have gained partitions while the member was away.
                         match self.shared_out(topics.clone()).await {
                             Ok(before) => {
                                 self.tell(|member, now| member.handle_counted(now, Ok(before)));
                             }
-                            // Asked again, whatever the reason is.
+                            // Retry, whatever the error is.
                             Err(error) => {
                                 counted = Err(ClientError::TimedOut { waited_for: error.to_string() });
                             }
@@ -98,7 +98,7 @@ impl Attending {
                     let is_assignment = partitions.iter().all(|(_, known)| known.is_none());
                     let waits = self.tell(|member, now| member.waits_for_leaders(now)) == Some(true);
                     let found = placing::find(&self, partitions, waits).await;
-                    // Some may be found later than the others.
+                    // Some partitions may be found later than others.
                     let is_first = self.tell(|member, _| member.is_beginning()) == Some(true);
                     if let Ok(found) = &found
                         && is_assignment
@@ -143,12 +143,12 @@ impl Attending {
                     });
                 }
                 Task::Leave(request) => {
-                    // On the way of all questions: a request to join may still be waited for on the member's own.
+                    // Use the control connection: a join request may still be pending on the member's own.
                     let timeout = self.client.shared().request_timeout;
                     let left: Result<GroupResults, _> =
                         self.client.ask_group(None, Api::LeaveGroup, request, timeout).await;
                     if let Err(error) = &left {
-                        tracing::debug!(%error, group = self.group, "the group notices by itself that a member is gone");
+                        tracing::debug!(%error, group = self.group, "the leave request failed; the group will notice on its own that the member is gone");
                     }
                     let refusal = left.as_ref().ok().and_then(|left| GroupErrorCode::from_number(left.error));
                     let refusal = refusal.map(|code| ClientError::Group { group: self.group.clone(), code });
@@ -158,7 +158,7 @@ impl Attending {
         }
     }
 
-    /// Does what the member wants while others are long in joining, on the way of all questions. Ends when it does not wait for them.
+    /// Runs the member's side tasks on the control connection while other members are slow to join. Returns when it stops waiting for them.
     async fn attend_aside(&self) {
         while let Some((aside, waiters)) = self.poll(Member::poll_aside) {
             match aside {
@@ -180,11 +180,12 @@ impl Attending {
         }
     }
 
-    /// What the member wants, and how many wait for a commit by now: who asks while one is on its way waits for the next.
+    /// Returns the member's next task and the number of callers now waiting for a commit. A caller that arrives during a commit waits for
+    /// the next.
     fn poll<T>(&self, poll: fn(&mut Member, Duration) -> T) -> Option<(T, usize)> {
         self.client.shared().command(|State { core, members, .. }, now| {
             let attendance = members.get_mut(&self.consumer.key())?;
-            // Before the program hears of it, which may take its time.
+            // Notify the member before the application, which may be slow to notice.
             core.lost(self.consumer.key())
                 .for_each(|partition| attendance.member.miss_topic(now, &partition));
             let wanted = poll(&mut attendance.member, now);
@@ -193,7 +194,7 @@ impl Attending {
         })
     }
 
-    /// What is not in its share is given out no more from this moment on.
+    /// Applies a sync response and immediately stops delivering partitions that are not in the new assignment.
     fn take_share(&self, synced: Result<SyncGroupResponse, ClientError>) -> Option<()> {
         let key = self.consumer.key();
         self.client.shared().command(|State { core, members, .. }, now| {
@@ -228,7 +229,7 @@ impl Attending {
         self.client.ask_group(member, Api::CommitOffsets, current, self.client.shared().request_timeout).await
     }
 
-    /// Tells the first so many `waiters` what came of a commit, unless it is tried again.
+    /// Reports the result of a commit to the first `waiters` callers, unless the commit is retried.
     fn tell_committed(
         &self,
         waiters: usize,
@@ -236,7 +237,7 @@ impl Attending {
     ) {
         self.attend(|attendance, now| {
             let Some(told) = handle(&mut attendance.member, now) else { return };
-            // Its partitions may have gone back without that, and without what was to be committed next.
+            // The partitions may have been released without this commit, and without the one that was to follow.
             let is_last = told.is_err() && !attendance.member.can_commit();
             let waiters =
                 if is_last { attendance.commits.len() } else { waiters.min(attendance.commits.len()) };
@@ -244,7 +245,7 @@ impl Attending {
         });
     }
 
-    /// Offsets in topics that are there no more are left out: another one may have the name by now, whose records would be skipped.
+    /// Omits the offsets of deleted topics. A new topic may have the same name, and its records would be skipped.
     fn of_current_topics(&self, offsets: &[GroupOffset]) -> Vec<GroupOffset> {
         let State { core, members, .. } = &mut *self.client.shared().lock();
         let begun = members.get(&self.consumer.key()).map(|attendance| &attendance.topics);
@@ -255,20 +256,20 @@ impl Attending {
         offsets.iter().filter(is_current).cloned().collect()
     }
 
-    /// How many partitions topics have; those that do not exist are left out.
+    /// Returns the partition counts of topics, omitting those that do not exist.
     async fn count(&self, topics: BTreeSet<String>) -> Result<Counted, ClientError> {
         let metadata = self.client.metadata(Some(topics.into_iter().collect())).await?;
         let count = |partitions: usize| u32::try_from(partitions).unwrap_or(u32::MAX);
         let known = placing::existing(metadata)?;
         for topic in &known {
-            // Where one was created anew, nothing of the former is to be committed when its partitions go back.
+            // If a topic was recreated, no offset of the old one must be committed when its partitions are released.
             placing::renew(&self.client, topic).await?;
         }
         let known = known.into_iter();
         Ok(known.map(|topic| (topic.name, (topic.id, count(topic.partitions.len())))).collect())
     }
 
-    /// The same topics with as many partitions as the members of the group have of them.
+    /// Replaces the partition counts in `topics` with the number of partitions assigned to the group's members.
     async fn shared_out(&self, mut topics: Counted) -> Result<Counted, ClientError> {
         let group = self.client.describe_group(&self.group).await?;
         topics.values_mut().for_each(|(_, partitions)| *partitions = 0);
@@ -300,7 +301,7 @@ impl Attending {
 }
 
 impl Attendance {
-    /// Where nothing is left to be committed, nobody waits for that.
+    /// Completes the waiting commit calls if there is nothing left to commit.
     fn settle_commits(&mut self) {
         if !self.member.can_commit() {
             tell_committers(core::mem::take(&mut self.commits), &Ok(()));
@@ -310,7 +311,7 @@ impl Attendance {
 
 fn tell_committers(committers: Vec<Waiter>, told: &Result<(), ClientError>) {
     for committer in committers {
-        // Gone meanwhile: then nobody wants to know.
+        // A dropped receiver means that the caller no longer needs the outcome.
         drop(committer.send(told.clone()));
     }
 }

@@ -1,4 +1,4 @@
-//! Commits of a member, by whoever has a handle for that.
+//! A handle through which any task can commit for a member.
 
 use std::sync::Arc;
 
@@ -10,8 +10,8 @@ use crate::core::ConsumerKey;
 use crate::core::group::Member;
 use crate::error::ClientError;
 
-/// Commits for a member from any task, also while the member waits for records. Cheap to clone; commits that wait at the same time
-/// share one request. It does not keep the member in its group.
+/// Commits for a member from any task, even while the member waits for records. Cheap to clone; concurrent commits share one request. It
+/// does not keep the member in its group.
 #[derive(Clone, Debug)]
 pub struct Committer {
     pub(super) client: Client,
@@ -19,18 +19,18 @@ pub struct Committer {
 }
 
 impl GroupConsumer {
-    /// A handle with which other tasks commit.
+    /// Returns a handle with which other tasks can commit.
     pub fn committer(&self) -> Committer {
         Committer { client: self.client.clone(), key: self.consumer.key() }
     }
 }
 
 impl Committer {
-    /// Commits what is done so far: in each partition up to the first [`Job`](super::Job) that is not. Only the first commit after
-    /// partitions were lost fails for that, whichever task makes it: [`Job::is_lost`](super::Job::is_lost) tells of each job.
+    /// Commits the records done so far: in each partition, up to the first unfinished [`Job`](super::Job). After partitions are lost, only
+    /// the first commit fails, whichever task makes it; use [`Job::is_lost`](super::Job::is_lost) to check a specific job.
     ///
     /// # Errors
-    /// Those of [`GroupConsumer::commit`]; [`ClientError::Closed`] when the member has left.
+    /// Those of [`GroupConsumer::commit`]; [`ClientError::Closed`] if the member has left.
     pub async fn commit(&self) -> Result<(), ClientError> {
         let commit = |member: &mut Member| {
             member.commit_done();
@@ -39,12 +39,12 @@ impl Committer {
         self.committed(commit).await
     }
 
-    /// Commits the next record to be read of several partitions in one request: topic, partition and offset. All before it is done by
-    /// that, jobs too.
+    /// Commits the next offset to read for several partitions in one request, each given as topic, partition and offset. All earlier
+    /// records, including jobs, then count as done.
     ///
     /// # Errors
-    /// When one of the partitions is not this member's, or others have gone on behind its offset since: the others are committed all
-    /// the same. And those of [`Committer::commit`].
+    /// Returns an error if this member does not own one of the partitions, or other members have since read past its offset; the other
+    /// partitions are still committed. Also those of [`Committer::commit`].
     pub async fn commit_upto(&self, places: &[(&str, PartitionIndex, Offset)]) -> Result<(), ClientError> {
         let mut refused = Ok(());
         let commit = |member: &mut Member| {
@@ -59,7 +59,7 @@ impl Committer {
         self.committed(commit).await.and(refused)
     }
 
-    /// Waits for the commit that `change` asks for.
+    /// Waits for the commit that `change` requests.
     pub(super) async fn committed(
         &self,
         change: impl FnOnce(&mut Member) -> Result<(), ClientError>,
@@ -74,7 +74,7 @@ impl Committer {
             }
             change(&mut attendance.member)?;
             if !attendance.member.can_commit() {
-                // Whatever was said to be done is committed since its partitions went back.
+                // Everything marked as done was committed when the partitions were released.
                 return Ok(());
             }
             attendance.commits.push(sender);

@@ -1,4 +1,4 @@
-//! What the user of a group's member decides, and what it is told of rebalances.
+//! The settings of a group member, and its rebalance notifications.
 
 use core::fmt;
 use core::time::Duration;
@@ -10,7 +10,7 @@ use crate::core::ConsumerConfig;
 use crate::core::group::{Partition, Terms};
 use crate::driver::Start;
 
-/// How a member of a group reads, commits and tells that it lives.
+/// Configures how a group member reads, commits and sends heartbeats.
 ///
 /// ```
 /// # use ringmain_client::{GroupConfig, Start};
@@ -43,97 +43,96 @@ impl Default for GroupConfig {
 }
 
 impl GroupConfig {
-    /// Where the group begins in partitions for which it has committed nothing [default: at the first record]. Partitions that
-    /// are added while it is subscribed are read from their first record on in any case.
+    /// Sets where the group starts in partitions without a committed offset [default: at the first record]. Partitions that are added while
+    /// it is subscribed are always read from their first record.
     #[must_use]
     pub fn start(self, start: Start) -> Self {
         Self { start, ..self }
     }
 
-    /// Commits what was done that often [default: every 5 s], and whenever partitions are given back. Records are done when the
-    /// next ones are asked for, a [`Job`](crate::Job) when it is said to be.
+    /// Commits finished records at this interval [default: every 5 s], and whenever partitions are released. Records are done when the next
+    /// ones are requested; a [`Job`](crate::Job) is done when it is marked so.
     #[must_use]
     pub fn commit_every(mut self, often: Duration) -> Self {
         self.terms.commit_every = Some(often);
         self
     }
 
-    /// Commits only what the program says is done: when it asks for that, and when partitions are given back [default: commits by
-    /// itself, see [`GroupConfig::commit_every`]].
+    /// Commits only what the application marks as done: on request, and when partitions are released [default: commits automatically, see
+    /// [`GroupConfig::commit_every`]].
     #[must_use]
     pub fn commit_by_hand(mut self) -> Self {
         self.terms.commit_every = None;
         self
     }
 
-    /// An id that this member keeps over restarts: if it is back within its session timeout, it goes on with the partitions that
-    /// it had, and nobody else notices. No two members of a group may have the same one [default: none, so that each
-    /// start is a new member].
+    /// Sets a static instance ID, which this member keeps across restarts. If it returns within its session timeout, it keeps its
+    /// partitions and other members are unaffected. The ID must be unique in the group [default: none, so that each start is a new member].
     #[must_use]
     pub fn instance(mut self, id: impl Into<String>) -> Self {
         self.terms.instance = Some(id.into());
         self
     }
 
-    /// After so much silence others get this member's partitions [default: 45 s]. The broker takes 6 s to 30 min, unless told
-    /// otherwise.
+    /// Sets how long this member may be silent before its partitions are reassigned [default: 45 s]. By default the broker accepts 6 s to
+    /// 30 min.
     #[must_use]
     pub fn session_timeout(mut self, timeout: Duration) -> Self {
         self.terms.session_timeout = timeout;
         self
     }
 
-    /// How long the records given out last, or a [`Job`](crate::Job), may take to be worked through, and a rebalance to wait for that
-    /// [default: 5 min]. Beyond it others get this member's partitions.
+    /// Sets how long processing the last delivered records or a [`Job`](crate::Job) may take, and how long a rebalance waits for that
+    /// [default: 5 min]. After that, this member's partitions are reassigned.
     #[must_use]
     pub fn rebalance_timeout(mut self, timeout: Duration) -> Self {
         self.terms.rebalance_timeout = timeout;
         self
     }
 
-    /// Gives all partitions back at every rebalance, and so do all other members of its group. Partitions are then shared out in
-    /// ranges: those with the same number in topics of the same size go to the same member. [Default: members read on, and give back
-    /// only what moves, while all of them can do that.]
+    /// Makes this member, and with it all others in its group, release all partitions at every rebalance. Partitions are then assigned in
+    /// ranges: those with the same index in topics of the same size go to the same member. [Default: members keep reading and release only
+    /// the partitions that move, provided that all of them support this.]
     #[must_use]
     pub fn rebalance_eagerly(mut self) -> Self {
         self.terms.is_eager = true;
         self
     }
 
-    /// What the member is called where groups are described [default: `ringmain-client`].
+    /// Sets the member's name in group descriptions [default: `ringmain-client`].
     #[must_use]
     pub fn client_name(mut self, name: impl Into<String>) -> Self {
         self.terms.client = name.into();
         self
     }
 
-    /// How records are fetched [default: [`ConsumerConfig::default`]].
+    /// Sets how records are fetched [default: [`ConsumerConfig::default`]].
     #[must_use]
     pub fn consumer(self, consumer: ConsumerConfig) -> Self {
         Self { consumer, ..self }
     }
 
-    /// Is told whenever the member gets partitions or gives them back, on the thread that carries the client: it must be quick,
-    /// and must not wait for this client [default: nobody is told].
+    /// Sets a listener that is called whenever the member gains or releases partitions. It runs on the thread that drives the client, so it
+    /// must be quick and must not wait for this client [default: no listener].
     #[must_use]
     pub fn on_rebalance(self, listener: impl FnMut(&mut Rebalance) + Send + 'static) -> Self {
         Self { listener: Listener(Some(Arc::new(Mutex::new(listener)))), ..self }
     }
 }
 
-/// What happens to partitions of a member.
+/// The type of change to a member's partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RebalanceKind {
-    /// They are this member's from now on; these are all that it has, with those that it has kept.
+    /// The member owns these partitions from now on. The list is complete, including those that it kept.
     Assigned,
-    /// They go back to the group, and the member may keep others. What is done by now can still be committed: [`Rebalance::commit`].
+    /// These partitions are released; the member may keep others. Finished records can still be committed with [`Rebalance::commit`].
     Revoked,
-    /// Others may read them already: nothing of them can be committed any more.
+    /// Other members may already be reading these partitions, so nothing can be committed for them.
     Lost,
 }
 
-/// A rebalance, as the member is told of it.
+/// A rebalance notification for a member.
 #[derive(Debug)]
 pub struct Rebalance {
     kind: RebalanceKind,
@@ -142,17 +141,17 @@ pub struct Rebalance {
 }
 
 impl Rebalance {
-    /// What happens.
+    /// Returns the type of change.
     pub fn kind(&self) -> RebalanceKind {
         self.kind
     }
 
-    /// To which partitions: topic and index.
+    /// Returns the affected partitions as topic and index.
     pub fn partitions(&self) -> &[(Arc<str>, PartitionIndex)] {
         &self.partitions
     }
 
-    /// Whoever reads this partition next begins at `next`. Without effect unless it is being [revoked](RebalanceKind::Revoked).
+    /// Makes the partition's next reader start at `next`. Has no effect unless the partition is being [revoked](RebalanceKind::Revoked).
     pub fn commit(&mut self, topic: &str, partition: PartitionIndex, next: Offset) {
         let found = self.partitions.iter().find(|(name, index)| &**name == topic && *index == partition);
         self.commits.extend(found.map(|found| (found.clone(), next)));
@@ -161,12 +160,12 @@ impl Rebalance {
 
 type Hear = dyn FnMut(&mut Rebalance) + Send;
 
-/// Whoever wants to be told.
+/// The application's optional rebalance listener.
 #[derive(Clone, Default)]
 pub(super) struct Listener(Option<Arc<Mutex<Hear>>>);
 
 impl Listener {
-    /// Tells it, if there is one. Gives what it wants to be committed.
+    /// Calls the listener, if there is one. Returns the offsets that it wants committed.
     pub(super) fn tell(&self, kind: RebalanceKind, partitions: Vec<Partition>) -> Vec<(Partition, Offset)> {
         let mut rebalance = Rebalance { kind, partitions, commits: Vec::new() };
         if let Some(listener) = &self.0 {

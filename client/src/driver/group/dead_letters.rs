@@ -1,4 +1,4 @@
-//! Records that cannot be done go to a topic for them.
+//! Sends records that cannot be processed to a dead-letter topic.
 
 use std::fmt::Display;
 use std::future::Future;
@@ -9,10 +9,10 @@ use crate::core::{ProduceRecord, Record};
 use crate::driver::{Delivered, Producer};
 use crate::error::ClientError;
 
-/// Sends records that cannot be done to a topic for them, so that their partition goes on. Cheap to clone.
+/// Sends records that cannot be processed to a dead-letter topic, so that their partition can continue. Cheap to clone.
 ///
-/// A dead letter has the key, value and headers of its record, and behind these the headers of its [`Provenance`]. Its time is that of
-/// sending it, so that retention counts from there.
+/// A dead letter has the key, value and headers of its record, followed by the headers of its [`Provenance`]. Its timestamp is the time of
+/// sending, so that retention counts from then.
 #[derive(Clone, Debug)]
 pub struct DeadLetters {
     producer: Producer,
@@ -21,12 +21,12 @@ pub struct DeadLetters {
 }
 
 impl DeadLetters {
-    /// Letters go to `topic`, which has to exist, and name `group` as who gave up on them.
+    /// Creates a sender to `topic`, which must exist. The dead letters name `group` as the group that failed to process them.
     pub fn new(producer: Producer, topic: &str, group: &str) -> Self {
         Self { producer, topic: topic.into(), group: group.into() }
     }
 
-    /// Sends a record, and waits until it is stored: only then may it be said to be done.
+    /// Sends a record and waits until it is stored. Only then may the original be marked as done.
     ///
     /// # Errors
     /// Those of [`Producer::send`] and of its outcome.
@@ -35,7 +35,7 @@ impl DeadLetters {
         record: &'a Record,
         reason: R,
     ) -> impl Future<Output = Result<Delivered, ClientError>> + Send + use<'a, R> {
-        // Not within the future, which is then `Send` whatever the reason is.
+        // Computed outside the future, so that the future is `Send` whatever the type of `reason`.
         let provenance = Provenance::headers(record, &self.group, reason.to_string());
         async move {
             let own = record.headers.iter().map(|(name, value)| (&name[..], value.as_deref()));

@@ -1,4 +1,4 @@
-//! Records that are worked on at the same time: each holds its partition until the program says that it is done.
+//! Concurrently processed records: each keeps its partition from being released until the application marks it as done.
 
 use std::fmt;
 use std::future::Future;
@@ -15,12 +15,12 @@ use crate::core::group::{Loan, Member, Standing};
 use crate::core::{Fetched, Record};
 use crate::error::ClientError;
 
-/// A record that is being worked on; it derefs to the [`Record`], and may go to any task or thread.
+/// A record that is being processed. It derefs to the [`Record`] and may be sent to any task or thread.
 ///
-/// Until it is [done](Job::done) its partition stays with the member, and no commit passes it. Dropped without that, it is given out again
-/// as a job, before newer records. If it takes longer than [`rebalance_timeout`](super::GroupConfig::rebalance_timeout), others get all
-/// partitions of the member.
-#[must_use = "it is given out again unless it is said to be done"]
+/// Until it is [done](Job::done), its partition stays with the member and no commit passes it. If it is dropped instead, it is delivered
+/// again as a job, before newer records. If it takes longer than [`rebalance_timeout`](super::GroupConfig::rebalance_timeout), all
+/// partitions of the member are reassigned.
+#[must_use = "it is delivered again unless it is marked as done"]
 pub struct Job {
     record: Record,
     loan: Loan,
@@ -28,9 +28,9 @@ pub struct Job {
     is_done: bool,
 }
 
-/// Jobs that were given out together, those of each partition in their order. It derefs to a slice of them, and can be taken apart.
+/// Jobs that were delivered together, in order within each partition. It derefs to a slice and can be split into its jobs.
 #[derive(Debug, Default)]
-#[must_use = "its records are given out again unless they are said to be done"]
+#[must_use = "its records are delivered again unless they are marked as done"]
 pub struct Chunk {
     jobs: Vec<Job>,
 }
@@ -38,18 +38,18 @@ pub struct Chunk {
 type Waiting<'a> =
     Pin<Box<dyn Future<Output = (&'a mut GroupConsumer, Result<Job, ClientError>)> + Send + 'a>>;
 
-/// The records of a member as jobs, one by one: a [`Stream`], and [`Jobs::next`] for those who have no use for one.
+/// A member's records as jobs, one at a time. Use it as a [`Stream`], or call [`Jobs::next`].
 ///
-/// After an error of a partition the others go on. It ends behind the error that has ended the member.
+/// After an error in one partition the others continue. The stream ends after the error that ends the member.
 pub struct Jobs<'a> {
     waiting: Option<Waiting<'a>>,
 }
 
 impl GroupConsumer {
-    /// Up to `max` records of any partitions, as soon as there are so many, else after `wait` what there is: perhaps none. It comes
-    /// sooner when the group waits for one of its partitions. Cancel-safe.
+    /// Returns `max` records from any partitions as soon as they are available, or whatever is available after `wait`, possibly none.
+    /// Returns sooner if the group is waiting for one of the chunk's partitions. Cancel-safe.
     ///
-    /// Asking for more says nothing of earlier chunks: the program may work on several.
+    /// Requesting more does not finish earlier chunks, so the application may process several at once.
     ///
     /// ```no_run
     /// # use std::time::Duration;
@@ -65,13 +65,13 @@ impl GroupConsumer {
     /// ```
     ///
     /// # Errors
-    /// Those of [`GroupConsumer::next_record`], and when `max` is 0.
+    /// Those of [`GroupConsumer::next_record`]. Also fails if `max` is 0.
     pub async fn next_chunk(&mut self, max: usize, wait: Duration) -> Result<Chunk, ClientError> {
         if max == 0 {
             let message = "a chunk has room for at least one record: ask for 1 or more".to_owned();
             return Err(ClientError::Refused { code: ErrorCode::InvalidRequest, message });
         }
-        // Before the time runs: a chunk that waits for no time has what is there.
+        // Yield before the timeout starts, so that a zero `wait` still returns the available records.
         tokio::task::coop::consume_budget().await;
         let mut jobs = Vec::new();
         if let Ok(Err(error)) = tokio::time::timeout(wait, self.gather(&mut jobs, max, max)).await {
@@ -80,7 +80,7 @@ impl GroupConsumer {
         Ok(Chunk { jobs })
     }
 
-    /// The records one by one as jobs, for combinators such as `for_each_concurrent`. The member is free again when it is dropped.
+    /// Returns a stream of jobs, for combinators such as `for_each_concurrent`. It borrows the member until it is dropped.
     pub fn jobs(&mut self) -> Jobs<'_> {
         Jobs { waiting: Some(Box::pin(self.next_job())) }
     }
@@ -92,7 +92,7 @@ impl GroupConsumer {
         (self, gathered.and_then(|()| jobs.pop().ok_or(ClientError::Closed)))
     }
 
-    /// Fills `jobs`, which is empty, up to `max`. Waits until it has `min`, or the group waits for one of them.
+    /// Fills the empty `jobs` with up to `max` jobs. Waits until there are `min`, or the group is waiting for one of them.
     pub(super) async fn gather(
         &mut self,
         jobs: &mut Vec<Job>,
@@ -109,9 +109,9 @@ impl GroupConsumer {
         {
             attendance.bell.notify_one();
         }
-        // The first of each run of one partition stands for the others.
+        // The first job of each run from one partition represents the whole run.
         let (mut firsts, mut seen): (Vec<usize>, usize) = (Vec::new(), 0);
-        // No job may be dropped in here: that needs the lock.
+        // No job may be dropped in this closure, because dropping one takes the lock.
         let look = |state: &mut State| {
             if let Err(error) = self.fill(state, &committer, jobs, max) {
                 if jobs.is_empty() {
@@ -131,7 +131,7 @@ impl GroupConsumer {
         shared.wait_for(look).await
     }
 
-    /// Adds what there is now.
+    /// Adds the jobs that are available now.
     fn fill(
         &mut self,
         state: &mut State,
@@ -142,7 +142,7 @@ impl GroupConsumer {
         let (key, shared) = (committer.key, committer.client.shared());
         let (core, attendance) = attendance_of(state, key)?;
         if !attendance.member.holds_what_is_left() {
-            // Whoever has the partition now reads it again.
+            // The partition's new owner reads these records again.
             self.rest.clear();
         }
         let now = shared.now();
@@ -174,13 +174,13 @@ impl GroupConsumer {
 }
 
 impl Job {
-    /// The record is done. That is committed with the next commit after all before it in its partition are done, too.
+    /// Marks the record as done. It is included in the next commit once all earlier records of its partition are done too.
     pub fn done(mut self) {
         self.is_done = true;
     }
 
-    /// Whether it no longer counts, because the member has lost the partition or has left: another one gets the record, whatever
-    /// becomes of it here. Long work may look at that and give up.
+    /// Returns whether the member has lost the partition or left, so that another member gets the record regardless of what happens here.
+    /// Long-running work can check this and stop early.
     pub fn is_lost(&self) -> bool {
         self.standing() == Standing::Void
     }
@@ -189,7 +189,7 @@ impl Job {
         self.standing_in(&self.member.client.shared().lock())
     }
 
-    /// Whether work on it begins now, or it waits its turn: that is not the time which it may take.
+    /// Sets whether processing starts now or the job is queued. Time in the queue does not count against its limit.
     pub(super) fn set_begun(&self, has_begun: bool) {
         let shared = self.member.client.shared();
         if let Some(attendance) = shared.lock().members.get_mut(&self.member.key) {
@@ -214,7 +214,7 @@ impl Drop for Job {
     fn drop(&mut self) {
         let unfinished = (!self.is_done).then(|| self.record.clone());
         let shared = self.member.client.shared();
-        // Otherwise a bug has struck, and this is part of the clearing up.
+        // A poisoned lock means that a bug caused a panic, and this is part of the cleanup.
         if let Ok(mut state) = shared.state.lock()
             && let Some(attendance) = state.members.get_mut(&self.member.key)
             && attendance.member.settle(&self.loan, unfinished)
@@ -234,7 +234,7 @@ impl fmt::Debug for Job {
 }
 
 impl Chunk {
-    /// All of them are [done](Job::done).
+    /// Marks all jobs as [done](Job::done).
     pub fn done(self) {
         self.jobs.into_iter().for_each(Job::done);
     }
@@ -267,7 +267,7 @@ impl<'a> IntoIterator for &'a Chunk {
 }
 
 impl Jobs<'_> {
-    /// The next job. Cancel-safe.
+    /// Returns the next job. Cancel-safe.
     ///
     /// # Errors
     /// Those of [`GroupConsumer::next_record`].

@@ -1,4 +1,4 @@
-//! Members of consumer groups: the handle of the program, and the task that does what the core's member wants.
+//! Members of consumer groups: the application's handle, and the task that drives the core's state machine.
 
 mod attending;
 mod committing;
@@ -33,50 +33,50 @@ pub use self::jobs::{Chunk, Job, Jobs};
 pub use self::pool::{PoolError, WorkerPool};
 pub use self::questions::{assigned_partitions, subscribed_topics};
 
-/// A member of a consumer group: reads its share of some topics, and keeps the group's offsets.
+/// A member of a consumer group: reads its assigned partitions of some topics and commits the group's offsets.
 ///
-/// Every record goes to one member. It is done when the next one is asked for, and then committed after a while; what was given out
-/// and is not done when a member ends is read again by others. Dropped without [`GroupConsumer::leave`], it leaves by itself
-/// as long as its runtime lives, and what was given out last counts as not done.
+/// Every record goes to one member. A record counts as done when the next one is requested, and is committed some time later. Records that
+/// were delivered but not done when a member ends are read again by other members. If dropped without [`GroupConsumer::leave`], the member
+/// leaves automatically as long as its runtime is alive, and the last delivered records count as not done.
 ///
-/// To work on many records at the same time, take them as [`Job`]s, which are done when the program says so: from
-/// [`GroupConsumer::next_chunk`] or [`GroupConsumer::jobs`], or let a [`WorkerPool`] do that.
+/// To process many records concurrently, take them as [`Job`]s, which the application marks as done explicitly: use
+/// [`GroupConsumer::next_chunk`], [`GroupConsumer::jobs`] or a [`WorkerPool`].
 pub struct GroupConsumer {
     pub(super) client: Client,
     consumer: Consumer,
-    /// What is left of a batch whose records are taken one by one.
+    /// The remaining records of a batch that is delivered one record at a time.
     rest: VecDeque<Record>,
     high_watermark: Offset,
-    /// Why a partition is read no further, where that came behind records of a chunk.
+    /// A partition error that occurred after the records of a chunk and has yet to be reported.
     untold: Option<ClientError>,
-    /// Ends the task that attends to it.
+    /// Aborts the task that drives the member.
     attending: AbortHandle,
 }
 
 type Waiter = oneshot::Sender<Result<(), ClientError>>;
 
-/// A member as the driver keeps it.
+/// The driver's state for one member.
 #[derive(Debug)]
 pub(super) struct Attendance {
     member: Member,
-    /// Wakes the task that attends to it.
+    /// Wakes the task that drives the member.
     bell: Arc<Notify>,
-    /// Whoever waits for a commit.
+    /// The callers that are waiting for a commit.
     commits: Vec<Waiter>,
-    /// What the topics of its partitions were when it began to read them.
+    /// The IDs that the topics of its partitions had when it began to read them.
     topics: BTreeMap<Arc<str>, TopicId>,
-    /// Records were given out that others read again: nothing of them can be committed.
+    /// Whether delivered records will be reread by other members, so that none of them can be committed.
     has_lost: bool,
-    /// The program has dropped it.
+    /// Whether the application has dropped the member.
     is_abandoned: bool,
 }
 
 impl Client {
-    /// Joins a group that shares out the partitions of `topics`; what the group has not read yet comes from [`GroupConsumer::next`]
-    /// as soon as the group has given this member some.
+    /// Joins a group that divides the partitions of `topics` among its members. [`GroupConsumer::next`] returns the records that the group
+    /// has not read yet, once this member is assigned partitions.
     ///
     /// # Errors
-    /// When a topic does not exist, or no answer comes in time.
+    /// Returns an error if a topic does not exist or a request times out.
     pub async fn subscribe(
         &self,
         group: &str,
@@ -124,11 +124,11 @@ impl Client {
 }
 
 impl GroupConsumer {
-    /// The next records, those of one batch, or a partition that is read no further. Those that came before are done now, unless the
-    /// program commits by hand. Waits for as long as it takes.
+    /// Returns the records of the next batch, or the failure of a partition. Earlier records now count as done, unless the application
+    /// commits manually. Waits indefinitely.
     ///
     /// # Errors
-    /// When the group does not take this member any more, or the client is closed.
+    /// Returns an error if the group no longer accepts this member, or the client is closed.
     pub async fn next(&mut self) -> Result<Fetched, ClientError> {
         tokio::task::coop::consume_budget().await;
         self.come_back();
@@ -140,10 +140,11 @@ impl GroupConsumer {
         Ok(Fetched::Records { records, high_watermark: self.high_watermark })
     }
 
-    /// The same, one record at a time. After an error of a partition others go on; [`ClientError::Closed`] is the end.
+    /// Like `next`, but returns one record at a time. After an error in one partition the others continue; [`ClientError::Closed`] is
+    /// final.
     ///
     /// # Errors
-    /// Why a partition is read no further, and those of [`GroupConsumer::next`].
+    /// Returns the error that stopped the reading of a partition, and those of [`GroupConsumer::next`].
     pub async fn next_record(&mut self) -> Result<Record, ClientError> {
         tokio::task::coop::consume_budget().await;
         self.come_back();
@@ -160,15 +161,15 @@ impl GroupConsumer {
         Ok(record)
     }
 
-    /// Commits all that was given out so far, up to the first [`Job`] of each partition that is not done. Who asks again after an error
-    /// commits nothing twice.
+    /// Commits all records delivered so far, up to the first unfinished [`Job`] of each partition. Retrying after an error commits nothing
+    /// twice.
     ///
-    /// A rebalance while the program waits for more is no error. What it has not committed by then is read again by whoever has the
-    /// partition next, unless it commits that when its partitions are [revoked](RebalanceKind::Revoked).
+    /// A rebalance while the application waits for more records is not an error. Records that are uncommitted by then are read again by the
+    /// partition's next owner, unless the application commits them when its partitions are [revoked](RebalanceKind::Revoked).
     ///
     /// # Errors
-    /// When others read on already, because a record took too long or the broker was away: they have what was given out since the
-    /// last commit again.
+    /// Returns an error if other members have taken over the partitions, because a record took too long or the broker was unreachable. They
+    /// then receive all records delivered since the last commit.
     pub async fn commit(&self) -> Result<(), ClientError> {
         let commit = |member: &mut Member| {
             member.commit();
@@ -177,10 +178,11 @@ impl GroupConsumer {
         self.committer().committed(commit).await
     }
 
-    /// Commits that `next` is the next record to be read of a partition.
+    /// Commits `next` as the offset of the next record to read in a partition.
     ///
     /// # Errors
-    /// When the partition is not this member's, or others have gone on behind `next` since; and those of [`GroupConsumer::commit`].
+    /// Returns an error if this member does not own the partition, or other members have since read past `next`; and those of
+    /// [`GroupConsumer::commit`].
     pub async fn commit_upto(
         &self,
         topic: &str,
@@ -191,10 +193,10 @@ impl GroupConsumer {
         self.committer().committed(|member| member.commit_upto(&partition, next)).await
     }
 
-    /// Goes on elsewhere in a partition that this member has; the next commit tells the group. Returns the offset.
+    /// Seeks in a partition that this member owns. The next commit stores the new position. Returns the offset.
     ///
     /// # Errors
-    /// When it does not have that partition, or no answer comes in time.
+    /// Returns an error if the member does not own the partition or a request times out.
     pub async fn seek(
         &mut self,
         topic: &str,
@@ -207,8 +209,8 @@ impl GroupConsumer {
         Ok(offset)
     }
 
-    /// Gives out no more records of a partition until [`GroupConsumer::resume`]. The member keeps it and its place in it, and others go
-    /// on. That also holds for a partition that it gets later, or again.
+    /// Stops returning a partition's records until [`GroupConsumer::resume`]. The member keeps the partition and its position, and other
+    /// partitions continue. This also applies to a partition that is assigned later or reassigned.
     pub fn pause(&mut self, topic: &str, partition: PartitionIndex) {
         let left = self.rest.front().filter(|next| (&*next.topic, next.partition) == (topic, partition));
         let left = left.map(|next| next.offset);
@@ -218,12 +220,12 @@ impl GroupConsumer {
         self.set_paused(topic, partition, true, left);
     }
 
-    /// Goes on with a partition that was paused.
+    /// Resumes a paused partition.
     pub fn resume(&mut self, topic: &str, partition: PartitionIndex) {
         self.set_paused(topic, partition, false, None);
     }
 
-    /// The partitions that are paused, whether or not this member has them now.
+    /// Returns the paused partitions, whether or not this member currently owns them.
     pub fn paused(&self) -> Vec<Partition> {
         let state = self.client.shared().lock();
         state
@@ -235,30 +237,30 @@ impl GroupConsumer {
             .collect()
     }
 
-    /// The partitions that this member has now.
+    /// Returns the partitions that this member currently owns.
     pub fn assignment(&self) -> Vec<Partition> {
         let state = self.client.shared().lock();
         state.members.get(&self.consumer.key()).map(|it| it.member.partitions()).unwrap_or_default()
     }
 
-    /// Partitions that the group has given this member, and that it does not read yet, such as those without a leader, and those
-    /// that another member has yet to give back.
+    /// Returns the partitions that are assigned to this member but not yet being read, such as those without a leader and those that
+    /// another member has yet to release.
     pub fn pending_assignment(&self) -> Vec<Partition> {
         let state = self.client.shared().lock();
         state.members.get(&self.consumer.key()).map(|it| it.member.pending()).unwrap_or_default()
     }
 
-    /// Where this member stands in a partition; `None` when it does not have it.
+    /// Returns this member's position in a partition, or `None` if it does not own the partition.
     pub fn position(&self, topic: &str, partition: PartitionIndex) -> Option<Position> {
         let position = self.consumer.position(topic, partition)?;
         let next = self.rest.front().filter(|next| (&*next.topic, next.partition) == (topic, partition));
         Some(Position { offset: next.map_or(position.offset, |next| next.offset), ..position })
     }
 
-    /// What a transaction commits for all that was given out so far.
+    /// Returns the offsets that a transaction must commit for all records delivered so far.
     pub(super) async fn offsets_for_transaction(&self) -> Result<CommitOffsetsRequest, ClientError> {
         let shared = self.client.shared();
-        // Only its first transaction can meet a rebalance in which it reads on.
+        // Only the member's first transaction can coincide with a cooperative rebalance.
         let offsets = shared.wait_for(|state| {
             let Some(Attendance { member, .. }) = state.members.get_mut(&self.consumer.key()) else {
                 return Some(Err(ClientError::Closed));
@@ -271,7 +273,7 @@ impl GroupConsumer {
         tokio::time::timeout(shared.request_timeout, offsets).await.map_err(timed_out)?
     }
 
-    /// What was `left` of a batch from that offset on is fetched again.
+    /// Pauses or resumes a partition. The undelivered rest of a batch, from offset `left`, is fetched again.
     fn set_paused(&self, topic: &str, index: PartitionIndex, is_paused: bool, left: Option<Offset>) {
         let key = self.consumer.key();
         self.client.shared().command(|State { core, members, .. }, _| {
@@ -285,7 +287,7 @@ impl GroupConsumer {
         });
     }
 
-    /// The program asks for more. What is left of a batch that it has begun is still its own, unless the group has gone on.
+    /// Handles a request for more records. The rest of a partly delivered batch is kept, unless the group has moved on.
     fn come_back(&mut self) {
         let shared = self.client.shared();
         let mut state = shared.lock();
@@ -295,14 +297,14 @@ impl GroupConsumer {
             attendance.bell.notify_one();
         }
         if !attendance.member.holds_what_is_left() {
-            // Whoever has the partition now reads it again.
+            // The partition's new owner reads these records again.
             self.rest.clear();
         } else if !self.rest.is_empty() {
             attendance.member.work_on(shared.now());
         }
     }
 
-    /// A record was given out, with all before it of its batch.
+    /// Records the delivery of a record and of all earlier ones in its batch.
     fn give(&self, record: &Record) {
         let shared = self.client.shared();
         let State { core, members, .. } = &mut *shared.lock();
@@ -311,7 +313,7 @@ impl GroupConsumer {
         attendance.member.give(shared.now(), &(Arc::clone(&record.topic), record.partition), next);
     }
 
-    /// What there is to be given out.
+    /// Returns the next records or failure to deliver, if any.
     fn look(&self, state: &mut State) -> Option<Result<Fetched, ClientError>> {
         let (key, shared) = (self.consumer.key(), self.client.shared());
         let (core, attendance) = match attendance_of(state, key) {
@@ -324,7 +326,7 @@ impl GroupConsumer {
         {
             let next = behind(core, key, last, true);
             attendance.member.give(shared.now(), &(Arc::clone(&last.topic), last.partition), next);
-            // What was lost while the program waited is behind it; these can be committed.
+            // Partitions lost while the application waited do not affect these records, which can be committed.
             attendance.has_lost = false;
         }
         Some(Ok(fetched))
@@ -338,7 +340,7 @@ impl GroupConsumer {
     }
 }
 
-/// A member that may give out records.
+/// Returns the state of a member, or the error that prevents it from delivering records.
 fn attendance_of(
     state: &mut State,
     key: ConsumerKey,
@@ -352,14 +354,14 @@ fn attendance_of(
     }
 }
 
-/// The offset behind a record, or behind its batch where it `is_last` of that.
+/// Returns the offset after a record, or after its batch if the record `is_last` in it.
 fn behind(core: &ClientCore, key: ConsumerKey, record: &Record, is_last: bool) -> Offset {
     let behind_batch = || core.position(key, core.partition(&record.topic, record.partition)?);
     is_last.then(behind_batch).flatten().map_or(record.offset.plus(1), |position| position.offset)
 }
 
 impl Attendance {
-    /// The next batch, or a partition that is read no further. The member hears of offsets without records by `skip`.
+    /// Returns the next batch or the failure of a partition. Offsets without records are reported to the member through `skip`.
     fn poll_fetched(
         &mut self,
         shared: &Shared,
@@ -381,7 +383,7 @@ impl Attendance {
             bell.notify_one();
             match error.code() {
                 ErrorCode::OffsetOutOfRange => {
-                    // Its records are gone, or were lost: its place is looked for again.
+                    // The records were deleted or lost, so the position is looked up again.
                     member.go_astray(partition);
                     continue;
                 }

@@ -1,4 +1,4 @@
-//! Where a member begins in partitions that it was given: where its group is, else where the program wants new groups to begin.
+//! Finds a member's start offsets in its assigned partitions: the group's committed offsets, or else the configured start for new groups.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,16 +19,17 @@ use crate::core::{ClientCore, ConsumerKey, PartitionEnds};
 use crate::driver::{Client, Start};
 use crate::error::ClientError;
 
-/// Where partitions are to be read from.
+/// The start offsets that were found.
 #[derive(Debug)]
 pub(super) struct Found {
     pub(super) begun: Vec<Begun>,
-    /// The topics that these places are in.
+    /// The IDs of the topics that these offsets belong to.
     topics: BTreeMap<Arc<str>, TopicId>,
 }
 
-/// Looks where to begin in partitions, in those with an offset from there on. Those that the node does not know are left out: it has not
-/// heard of them yet, or they exist no more, which the leader will notice. So are those that nobody leads, unless it `waits` for them.
+/// Looks up the start offset of each partition, using the given offset if there is one. Partitions that the node does not know are omitted:
+/// either it has not learned of them yet, or they no longer exist, which the leader will notice. Leaderless partitions are also omitted,
+/// unless the member `waits` for them.
 pub(super) async fn find(
     attending: &Attending,
     partitions: Vec<(Partition, Option<Offset>)>,
@@ -37,7 +38,7 @@ pub(super) async fn find(
     find_all(attending, partitions, waits).await.map_err(passing)
 }
 
-/// Reads partitions from there on, all of them or none. The member hears of it in the same moment: what was given out before would not
+/// Starts reading all of the partitions, or none. The member is updated in the same step, because records delivered before that would not
 /// count as done.
 pub(super) fn begin(
     state: &mut State,
@@ -75,7 +76,7 @@ fn assign(
             attendance.member.paused().contains(partition),
         );
     }
-    // What it still gives back of a former topic of the same name is not to be committed for this one.
+    // Partitions of an older topic with the same name that are still being released must not be committed for this one.
     let is_former =
         |(name, _): &&Partition| topics.get(name).is_some_and(|id| attendance.topics.get(name) != Some(id));
     let former: Vec<Partition> = attendance.member.going().filter(is_former).cloned().collect();
@@ -84,7 +85,7 @@ fn assign(
     Ok(begun)
 }
 
-/// A topic that was deleted in between is left out when this is tried again.
+/// Makes an unknown-topic error retriable. A topic deleted in the meantime is omitted on the retry.
 fn passing(error: ClientError) -> ClientError {
     match error {
         ClientError::Refused { code: ErrorCode::UnknownTopicOrPartition, message } => {
@@ -137,10 +138,10 @@ async fn find_all(
     Ok(Found { begun, topics })
 }
 
-/// Those that there are.
+/// Returns the topics that exist.
 ///
 /// # Errors
-/// When the broker cannot say of one whether it exists.
+/// Returns an error if the broker cannot determine whether one of them exists.
 pub(super) fn existing(mut topics: Vec<TopicMetadata>) -> Result<Vec<TopicMetadata>, ClientError> {
     topics.retain(|topic| topic.error != ErrorCode::UnknownTopicOrPartition.number());
     match topics.iter().find(|topic| topic.error != 0) {
@@ -149,7 +150,7 @@ pub(super) fn existing(mut topics: Vec<TopicMetadata>) -> Result<Vec<TopicMetada
     }
 }
 
-/// Sees to it that the client knows this topic under its name with all its partitions, and not one from before, or that there was none.
+/// Refreshes the client's metadata unless it has this topic with all its partitions, as opposed to an older topic of that name or none.
 pub(super) async fn renew(client: &Client, topic: &TopicMetadata) -> Result<(), ClientError> {
     let last = topic.partitions.last().map(|partition| partition.index).unwrap_or_default();
     let known = client.shared().lock().core.partition(&topic.name, last);
@@ -159,7 +160,7 @@ pub(super) async fn renew(client: &Client, topic: &TopicMetadata) -> Result<(), 
     Ok(())
 }
 
-/// What the group knows of them.
+/// Returns the group's committed offsets for the partitions.
 async fn committed(
     attending: &Attending,
     partitions: &[(Partition, Option<Offset>)],
@@ -180,7 +181,7 @@ async fn committed(
     Ok(known.map(|known| ((Arc::from(known.topic), known.partition), known.offset)).collect())
 }
 
-/// The place of a group whose records may have gone.
+/// Clamps a group's offset to the partition's range, since its records may be gone.
 fn within(offset: Offset, ends: PartitionEnds, (topic, partition): &Partition) -> Offset {
     let found = offset.max(ends.start).min(ends.stored_end);
     if found != offset {
@@ -191,7 +192,7 @@ fn within(offset: Offset, ends: PartitionEnds, (topic, partition): &Partition) -
     found
 }
 
-/// Where a group begins that has committed nothing.
+/// Returns the start offset for a group that has committed nothing.
 async fn first(
     attending: &Attending,
     topic: &TopicMetadata,
@@ -200,7 +201,7 @@ async fn first(
 ) -> Result<Offset, ClientError> {
     let known = attending.known.get(&topic.name).filter(|known| known.id == topic.id);
     if known.is_none_or(|known| known.partition(partition.1).is_err()) {
-        // It was added while the group was there, or its topic created anew: none of its records may be skipped.
+        // The partition was added, or its topic recreated, while the group existed, so none of its records may be skipped.
         return Ok(ends.start);
     }
     match attending.config.start {

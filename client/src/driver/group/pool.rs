@@ -1,4 +1,4 @@
-//! Tasks that work on the records of a member, in the order of each key, until they are told to stop.
+//! A pool of tasks that process a member's records, in order per key, until they are stopped.
 
 use std::any::Any;
 use std::collections::HashMap;
@@ -16,14 +16,14 @@ use crate::core::Record;
 use crate::core::group::{LeaveError, Line, Lines, Member, Standing};
 use crate::error::ClientError;
 
-/// Records that may wait, for each task.
+/// The default number of queued records per task.
 const AHEAD_A_TASK: usize = 6;
 
-/// Works on the records of a member with several tasks of tokio.
+/// Processes a member's records with several tokio tasks.
 ///
-/// Records of one partition with the same key are done one after the other; those without a key in any order. No commit passes a record
-/// that is not done. Before a partition goes to another member, the pool finishes it up to the last record that it has begun, so that
-/// nothing is done twice.
+/// Records of one partition with the same key are processed sequentially, and those without a key in any order. No commit passes an
+/// unfinished record. Before a partition moves to another member, the pool finishes it up to the last record that it started, so that
+/// nothing is processed twice.
 ///
 /// ```no_run
 /// # use ringmain_client::*;
@@ -44,24 +44,24 @@ pub struct WorkerPool {
     stop_within: Duration,
 }
 
-/// Why a [`WorkerPool`] has ended other than well. Its member has left in any case.
+/// The reason a [`WorkerPool`] ended with an error. Its member has left in any case.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum PoolError<E> {
-    /// The work on a record has failed. Whoever has its partition next begins with it, or before it.
+    /// Processing a record failed. The partition's next owner starts at or before that record.
     Work {
-        /// Which.
+        /// The record.
         record: Box<Record>,
-        /// What the work returned.
+        /// The error that the work returned.
         error: E,
     },
-    /// A partition is read no further, or the group does not take the member.
+    /// A partition can no longer be read, or the group does not accept the member.
     Client(ClientError),
-    /// It was told to stop, and did, but not all went well with that.
+    /// The pool stopped on request, but did not leave the group cleanly.
     Leave(LeaveError),
 }
 
-/// The tasks, and what waits for them.
+/// The running tasks and the queued jobs.
 struct Crew<E> {
     lines: Lines<Job>,
     tasks: JoinSet<Result<(), E>>,
@@ -71,33 +71,33 @@ struct Crew<E> {
 }
 
 impl WorkerPool {
-    /// A pool that works on up to so many records at the same time.
+    /// Creates a pool that processes up to `tasks` records concurrently.
     pub const fn new(tasks: usize) -> Self {
         Self { tasks, ahead: tasks.saturating_mul(AHEAD_A_TASK), stop_within: Duration::from_secs(4) }
     }
 
-    /// How many records may wait for a task, or for an earlier one with their key [default: 6 for each task]. At that limit no more are
-    /// taken. More of them keep the tasks busy where keys repeat, and make stopping take longer then.
+    /// Sets how many records may wait for a task or for an earlier record with the same key [default: 6 for each task]. At that limit no
+    /// more are taken. A higher limit keeps the tasks busy when keys repeat, but then makes stopping take longer.
     #[must_use]
     pub const fn ahead(self, records: usize) -> Self {
         Self { ahead: records, ..self }
     }
 
-    /// How long it may take from being told to stop until [`WorkerPool::run`] returns [default: 4 s]. Tasks that still work a second
-    /// before that are aborted; after half of a time below 2 s.
+    /// Sets the time limit from the stop signal until [`WorkerPool::run`] returns [default: 4 s]. Tasks that are still running one second
+    /// before it are aborted, or after half the time if the limit is below 2 s.
     #[must_use]
     pub const fn stop_within(self, within: Duration) -> Self {
         Self { stop_within: within, ..self }
     }
 
-    /// Runs `work` for each record in a task of its own, until `stop` is ready or something fails. Then it finishes what it has begun,
-    /// commits, and leaves the group. A record is done when its work returns `Ok`.
+    /// Runs `work` for each record in its own task, until `stop` completes or something fails. Then finishes the started records, commits,
+    /// and leaves the group. A record is done when its work returns `Ok`.
     ///
     /// # Errors
-    /// The first failure; if leaving fails behind another one, that is logged. Also a pool without tasks.
+    /// Returns the first failure. If leaving fails after another failure, that is logged. Also fails if the pool has no tasks.
     ///
     /// # Panics
-    /// When some work has panicked, after the member has left.
+    /// If some work panicked, resumes that panic after the member has left.
     pub async fn run<W, F, E>(
         self,
         mut member: GroupConsumer,
@@ -161,7 +161,7 @@ impl WorkerPool {
                 crew.finish(ended);
             }
         };
-        // What still runs then is among what is not committed.
+        // Records still running at the timeout stay uncommitted.
         drop(tokio::time::timeout(Member::time_for_loans(self.stop_within), drained).await);
         let Crew { lines, tasks, running, failure, panic } = crew;
         drop((tasks, lines));
@@ -181,7 +181,7 @@ impl WorkerPool {
 }
 
 impl<E: Send + 'static> Crew<E> {
-    /// Begins records until `tasks` run.
+    /// Starts records until `tasks` tasks are running.
     fn begin<F>(&mut self, tasks: usize, work: &mut impl FnMut(Record) -> F, standing: fn(&Job) -> Standing)
     where
         F: Future<Output = Result<(), E>> + Send + 'static,
@@ -195,7 +195,7 @@ impl<E: Send + 'static> Crew<E> {
         }
     }
 
-    /// A task has ended. Unless it did its record, no later one with that key begins.
+    /// Handles a finished task. Unless it succeeded, no later record with the same key starts.
     fn finish(&mut self, ended: Result<(Id, Result<(), E>), JoinError>) {
         let id = ended.as_ref().map_or_else(JoinError::id, |(id, _)| *id);
         let Some((line, job)) = self.running.remove(&id) else { return };
@@ -209,7 +209,7 @@ impl<E: Send + 'static> Crew<E> {
                 self.panic.get_or_insert(panic);
                 return;
             }
-            // Its runtime ends.
+            // The runtime is shutting down.
             Err(Err(_)) => PoolError::Client(ClientError::Closed),
         };
         self.failure.get_or_insert(failure);

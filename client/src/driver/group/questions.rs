@@ -1,4 +1,4 @@
-//! Questions about groups by whoever is none of their members, one method each.
+//! Group requests from clients that are not members, with one method per request.
 
 use std::fmt;
 use std::time::Duration;
@@ -21,14 +21,14 @@ use crate::core::group::{Asked, Question};
 use crate::driver::{Client, Forget, Phase};
 use crate::error::ClientError;
 
-/// Between two attempts while a coordinator cannot answer.
+/// The delay between attempts while a coordinator is unavailable.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 
-/// Every method waits for at most the client's request timeout, also for a coordinator that is still reading its log, unless the client
-/// has [less patience](Client::with_group_patience). Errors are what the coordinator answered ([`ClientError::Group`]), or
+/// Every method waits for at most the client's request timeout, including for a coordinator that is still reading its log, unless the
+/// client has [a shorter limit](Client::with_group_patience). Errors are the coordinator's error ([`ClientError::Group`]) or
 /// [`ClientError::TimedOut`].
 impl Client {
-    /// All groups whose names begin with `prefix`, by name.
+    /// Lists the groups whose names start with `prefix`, ordered by name.
     ///
     /// # Errors
     /// As above.
@@ -38,7 +38,7 @@ impl Client {
         Ok(self.ask_with_retries("", Api::ListGroups, request, error).await?.groups)
     }
 
-    /// A group with its members and its last rebalances.
+    /// Describes a group with its members and its most recent rebalances.
     ///
     /// # Errors
     /// As above.
@@ -50,7 +50,7 @@ impl Client {
         .await
     }
 
-    /// Forgets a group without members, and its offsets.
+    /// Deletes a group that has no members, along with its offsets.
     ///
     /// # Errors
     /// As above.
@@ -61,7 +61,7 @@ impl Client {
             .map(drop)
     }
 
-    /// What a group has committed, by topic and partition; nothing for a group that does not exist.
+    /// Returns a group's committed offsets, ordered by topic and partition; empty if the group does not exist.
     ///
     /// # Errors
     /// As above.
@@ -71,8 +71,8 @@ impl Client {
         Ok(self.ask_with_retries(group, Api::CommittedOffsets, request, error).await?.offsets)
     }
 
-    /// The same for these partitions, by whoever goes on from there: of a group that never had members, offsets expire when nobody has
-    /// asked for them so, or committed them, for the broker's `group.offsets_retention`. Those that were never committed are -1.
+    /// Returns the committed offsets of the given partitions, for a caller that resumes from them; -1 if none was committed. The offsets of
+    /// a group that never had members expire if they are neither read this way nor committed for the broker's `group.offsets_retention`.
     ///
     /// # Errors
     /// As above.
@@ -86,20 +86,20 @@ impl Client {
         Ok(self.ask_with_retries(group, Api::CommittedOffsets, request, error).await?.offsets)
     }
 
-    /// Commits offsets for a group without members, which begins with that if there is none of that name.
+    /// Commits offsets for a group without members, creating the group if it does not exist.
     ///
     /// # Errors
-    /// As above; [`GroupErrorCode::UnknownMember`] while the group has members. Some may be committed.
+    /// As above; [`GroupErrorCode::UnknownMember`] while the group has members. Some offsets may have been committed.
     pub async fn commit_offsets(&self, group: &str, offsets: Vec<GroupOffset>) -> Result<(), ClientError> {
         let from = GroupCaller { group: group.to_owned(), generation: -1, ..GroupCaller::default() };
         let request = CommitOffsetsRequest { from, offsets };
         self.ask_with_retries(group, Api::CommitOffsets, request, first_error).await.map(drop)
     }
 
-    /// Forgets offsets of partitions that no member reads.
+    /// Deletes the offsets of partitions that no member reads.
     ///
     /// # Errors
-    /// As above. Some may be forgotten.
+    /// As above. Some offsets may have been deleted.
     pub async fn delete_offsets(
         &self,
         group: &str,
@@ -109,7 +109,7 @@ impl Client {
         self.ask_with_retries(group, Api::DeleteOffsets, request, first_error).await.map(drop)
     }
 
-    /// Asks until a coordinator answers, or time or patience is over.
+    /// Retries a request until a coordinator responds, or the request timeout or the group patience expires.
     async fn ask_with_retries<Q, A>(
         &self,
         group: &str,
@@ -143,7 +143,7 @@ impl Client {
         }
     }
 
-    /// Asks as a member.
+    /// Sends a request as a member.
     pub(super) async fn ask_member<Q, A>(
         &self,
         member: ConsumerKey,
@@ -158,7 +158,7 @@ impl Client {
         self.ask_group(Some(member), api, request, timeout).await
     }
 
-    /// Asks about a group, on the connection of its member if it is one that asks.
+    /// Sends a group request, on the connection of `member` if one is given.
     pub(super) async fn ask_group<Q, A>(
         &self,
         member: Option<ConsumerKey>,
@@ -174,7 +174,7 @@ impl Client {
         Ok(frame::decode(&answer)?)
     }
 
-    /// The same whatever is asked and answered, so that it is compiled once.
+    /// The non-generic part of sending a group request, so that it is compiled only once.
     pub(in crate::driver) async fn wait_for_answer(
         &self,
         member: Option<ConsumerKey>,
@@ -195,14 +195,13 @@ impl Client {
     }
 }
 
-/// Of the whole request, or else of one of its parts.
+/// Returns the error of the whole request, or else the first error of its parts.
 fn first_error(results: &GroupResults) -> u16 {
     let parts = results.results.iter().copied();
     core::iter::once(results.error).chain(parts).find(|&error| error != 0).unwrap_or(0)
 }
 
-/// The partitions that a described member has been assigned; `None` where its group shares out something else, as Kafka Connect
-/// does.
+/// Returns the partitions assigned to a described member, or `None` if its group assigns something else, as Kafka Connect does.
 pub fn assigned_partitions(member: &GroupMemberDescription) -> Option<Vec<(String, PartitionIndex)>> {
     let shares = decode_assignment(&member.assignment)?.into_iter();
     let partitions = shares.flat_map(|(topic, partitions)| {
@@ -211,7 +210,7 @@ pub fn assigned_partitions(member: &GroupMemberDescription) -> Option<Vec<(Strin
     Some(partitions.collect())
 }
 
-/// The topics that a described member reads; `None` where its group shares out something else.
+/// Returns the topics that a described member subscribes to, or `None` if its group assigns something else.
 pub fn subscribed_topics(member: &GroupMemberDescription) -> Option<Vec<String>> {
     let topics = decode_subscription(&member.metadata)?.into_iter();
     Some(topics.map(str::to_owned).collect())

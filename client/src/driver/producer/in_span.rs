@@ -1,4 +1,4 @@
-//! Takes a record within its spans, where anybody wants them.
+//! Appends a record within its tracing spans, if they are enabled.
 
 use std::sync::Arc;
 
@@ -9,12 +9,12 @@ use crate::driver::spans::SendSpan;
 use crate::error::ClientError;
 
 impl Producer {
-    /// Whether each try to take a record leaves a span.
+    /// Returns whether each attempt to append a record creates a span.
     pub(crate) fn has_spans(&self) -> bool {
         self.handle.client.has_spans()
     }
 
-    /// [`Producer::take`], within spans that end with the outcome of the record.
+    /// Calls [`Producer::take`] within spans that end with the record's outcome.
     pub(super) async fn take_in_span<T>(
         &self,
         topic: &str,
@@ -33,7 +33,7 @@ impl Producer {
         taken
     }
 
-    /// The same for [`Producer::try_take`].
+    /// Calls [`Producer::try_take`] within spans that end with the record's outcome.
     pub(super) fn try_take_in_span<T>(
         &self,
         topic: &str,

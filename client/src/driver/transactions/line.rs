@@ -1,4 +1,4 @@
-//! What one transactional producer asks of the broker, on a connection of its own.
+//! The requests of one transactional producer, which use a dedicated connection.
 
 use std::fmt;
 use std::sync::Arc;
@@ -18,11 +18,11 @@ use crate::core::group::{Asked, Loaded};
 use crate::driver::{Client, Consumer};
 use crate::error::ClientError;
 
-/// Between the first two attempts; it doubles.
+/// The delay between the first two attempts; it doubles after each.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 
-/// When to ask again, and for how long.
+/// The backoff and deadline of a retried request.
 pub(super) struct Attempts<'a> {
     client: &'a Client,
     deadline: Duration,
@@ -34,13 +34,13 @@ impl<'a> Attempts<'a> {
         Self { client, deadline: client.shared().now().saturating_add(patience), pause: PAUSE_MIN }
     }
 
-    /// How long the next one may take.
+    /// Returns the timeout of the next attempt.
     pub(super) fn timeout(&self) -> Duration {
         let shared = self.client.shared();
         self.deadline.saturating_sub(shared.now()).max(PAUSE_MAX).min(shared.request_timeout)
     }
 
-    /// Waits for the next one, or gives the error back that is not worth one.
+    /// Waits before the next attempt, or returns the error if it is not worth retrying.
     pub(super) async fn after(&mut self, error: ClientError) -> Result<(), ClientError> {
         if !error.may_pass() || self.client.shared().now() + self.pause >= self.deadline {
             return Err(error);
@@ -51,12 +51,12 @@ impl<'a> Attempts<'a> {
     }
 }
 
-/// The way of one transactional id to the broker, which finds its coordinator and the leaders of partitions.
+/// Sends the requests of one transactional ID to the broker, which routes them to the coordinator and the partition leaders.
 #[derive(Clone, Debug)]
 pub(super) struct Line {
     pub(super) client: Client,
     pub(super) id: Arc<str>,
-    /// Reads nothing. It has a connection as members of groups do: other questions do not wait behind batches.
+    /// Reads nothing. It provides a dedicated connection, as for a group member, so that other requests do not wait behind batches.
     owner: Consumer,
     patience: Duration,
 }
@@ -75,7 +75,7 @@ impl Line {
         Attempts::within(&self.client, self.patience)
     }
 
-    /// Takes the id over.
+    /// Takes over the transactional ID.
     pub(super) async fn init(&self, timeout: Duration) -> Result<Incarnation, ClientError> {
         let timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
         let request = InitTransactionsRequest { id: self.id.to_string(), timeout_ms };
@@ -92,7 +92,7 @@ impl Line {
         self.insist(Api::EndTransaction, request, None).await
     }
 
-    /// Asks once, also over a lost connection: what a refusal means depends on whether it was asked before.
+    /// Sends the request once, even if the connection is lost, because the meaning of a rejection depends on whether it was sent before.
     pub(super) async fn end(
         &self,
         holder: Incarnation,
@@ -113,7 +113,7 @@ impl Line {
         loop {
             match self.offer_offsets(&request, attempts.timeout()).await {
                 Ok(()) => return Ok(()),
-                // A rebalance waits for the member, which waits for this.
+                // Do not retry: the rebalance waits for the member, which waits for this request.
                 Err(error @ ClientError::Group { code: GroupErrorCode::Rebalancing, .. }) => {
                     return Err(error);
                 }
@@ -167,7 +167,7 @@ impl Line {
     }
 }
 
-/// What the error number of an answer says.
+/// Converts a response's error number into a result.
 pub(super) fn check(id: &str, number: u16, message: Option<String>) -> Result<(), ClientError> {
     match TransactionErrorCode::from_number(number) {
         Some(code) => Err(ClientError::Transaction { id: id.to_owned(), code, message }),

@@ -1,6 +1,6 @@
-//! Transactions: records of many partitions and offsets of groups, of which all count or none.
+//! Transactions: records in many partitions and offsets of groups, committed atomically.
 //!
-//! Reading order: this file (the producer, and how a transaction ends), `open` (what one takes), `line` (requests), `questions`.
+//! Reading order: this file (the producer, and how a transaction ends), `open` (an open transaction), `line` (requests), `questions`.
 
 mod line;
 mod open;
@@ -39,26 +39,27 @@ pub struct TransactionalProducer {
     runtime: Handle,
 }
 
-/// How the last transaction stands.
+/// The state of the last transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Standing {
     Ended,
-    /// It is aborted, unless somebody commits it.
+    /// It will be aborted unless it is committed.
     Open,
-    /// Its commit has not returned, and cannot hold: whoever has given up waiting for it is to be told.
+    /// Its commit has not returned and cannot take effect. A caller that stopped waiting for it must be notified.
     Uncommitted,
-    /// The broker may have heard that it is to be committed.
+    /// The broker may have received the commit request.
     InDoubt,
 }
 
 impl Client {
-    /// Takes a transactional id over: whoever had it is fenced, and what that one has left open is aborted. A transaction that is open
-    /// for longer than `timeout` is aborted by the broker, which allows 15 minutes unless its `transaction.timeout_max` is set.
+    /// Takes over a transactional ID: its previous holder is fenced, and any transaction that it left open is aborted. The broker aborts a
+    /// transaction that is open for longer than `timeout`, which may be at most 15 minutes unless the broker's `transaction.timeout_max` is
+    /// set.
     ///
-    /// Of `config`, `acks` and `idempotent` have no effect. Every request is tried again for its `delivery_timeout`.
+    /// In `config`, `acks` and `idempotent` have no effect. Every request is retried for up to its `delivery_timeout`.
     ///
     /// # Errors
-    /// What the broker answered, or [`ClientError::TimedOut`].
+    /// Returns the broker's error, or [`ClientError::TimedOut`].
     pub async fn transactional_producer(
         &self,
         id: &str,
@@ -78,13 +79,13 @@ impl Client {
 }
 
 impl TransactionalProducer {
-    /// Its transactional id.
+    /// Returns the transactional ID.
     pub fn id(&self) -> &str {
         &self.line.id
     }
 
-    /// Begins a transaction, once the one before has [ended](TransactionalProducer::resolve). Its time-out counts from when the broker
-    /// gets the first of it.
+    /// Begins a transaction once the previous one has [ended](TransactionalProducer::resolve). Its timeout starts when the broker receives
+    /// its first request.
     ///
     /// # Errors
     /// Those of [`TransactionalProducer::resolve`].
@@ -94,11 +95,11 @@ impl TransactionalProducer {
         Ok(Transaction::new(self))
     }
 
-    /// Brings the last transaction to its end. One that was dropped is aborted. After [`ClientError::CommitUnknown`], or a commit whose
-    /// future was dropped, it gives the outcome of that commit: `Ok` says that the transaction is committed.
+    /// Completes the last transaction. A dropped transaction is aborted. After [`ClientError::CommitUnknown`], or a commit whose future was
+    /// dropped, this returns the outcome of that commit: `Ok` means that the transaction is committed.
     ///
     /// # Errors
-    /// Those of [`Transaction::commit`] where the outcome of a commit was not told, else those of [`Transaction::abort`].
+    /// Those of [`Transaction::commit`] if the outcome of a commit was not yet reported, otherwise those of [`Transaction::abort`].
     pub async fn resolve(&mut self) -> Result<(), ClientError> {
         match self.standing {
             Standing::Ended => Ok(()),
@@ -106,7 +107,7 @@ impl TransactionalProducer {
             Standing::Uncommitted => {
                 self.abort().await?;
                 let message = Some(
-                    "the transaction is aborted: its commit was given up before it was asked for".to_owned(),
+                    "the transaction is aborted: its commit was abandoned before it was requested".to_owned(),
                 );
                 Err(ClientError::Transaction {
                     id: self.id().to_owned(),
@@ -141,7 +142,7 @@ impl TransactionalProducer {
         if !was_asked {
             self.standing = Standing::Uncommitted;
         }
-        // An earlier attempt may have been carried out before another producer took the id. An abort that holds proves that none was.
+        // An earlier attempt may have been executed before another producer took the ID. A successful abort proves that none was.
         match self.abort().await {
             Err(cause) if was_asked => Err(self.unknown(cause)),
             _ => Err(refusal),

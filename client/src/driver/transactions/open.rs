@@ -1,4 +1,4 @@
-//! A transaction while it is open.
+//! An open transaction.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,21 +17,22 @@ use crate::driver::spans::SendSpan;
 use crate::driver::{GroupConsumer, since_epoch};
 use crate::error::{ClientError, Fault};
 
-/// Nobody reads a record before the commit, which lets nothing linger: so batches may always wait that long.
+/// Batches may always linger this long, because no record is readable before the commit, which flushes them.
 const LINGER_MIN: Duration = Duration::from_millis(5);
 
-/// Records and offsets of which all count or none. Once one of its methods has failed it cannot be committed.
+/// Records and offsets that are committed atomically. Once one of its methods has failed, it cannot be committed.
 ///
-/// Dropped, it is aborted: at once where the runtime lives on and the broker answers, and in any case before the next one begins.
+/// If dropped, it is aborted: immediately if the runtime is alive and the broker responds, and in any case before the next transaction
+/// begins.
 #[derive(Debug)]
 #[must_use = "a transaction that is dropped is aborted"]
 pub struct Transaction<'a> {
     producer: &'a mut TransactionalProducer,
     outbox: watch::Sender<Outbox>,
-    /// One for each partition that has batches.
+    /// One sending task for each partition that has batches.
     carriers: JoinSet<()>,
     topics: BTreeMap<Arc<str>, Arc<Topic>>,
-    /// The broker may have heard of it.
+    /// Whether the broker may know of this transaction.
     has_begun: bool,
 }
 
@@ -42,11 +43,11 @@ impl<'a> Transaction<'a> {
         Self { producer, outbox, carriers: JoinSet::new(), topics: BTreeMap::new(), has_begun: false }
     }
 
-    /// Takes a record into the buffer, waiting while there is no room. Records of one partition are stored in the order in which they
-    /// were taken.
+    /// Appends a record to the buffer, waiting while it is full. Records of one partition are stored in the order in which they were
+    /// accepted.
     ///
     /// # Errors
-    /// When the record cannot be produced, or something of the transaction has failed before.
+    /// Returns an error if the record cannot be produced or the transaction has already failed.
     pub async fn send(&mut self, topic: &str, record: &ProduceRecord<'_>) -> Result<(), ClientError> {
         tokio::task::coop::consume_budget().await;
         let client = &self.producer.line.client;
@@ -60,13 +61,12 @@ impl<'a> Transaction<'a> {
         self.note(taken)
     }
 
-    /// Commits with this transaction all that a member of a group has given out so far. The member has to
-    /// [commit by hand](crate::GroupConfig::commit_by_hand). It does not go back when the transaction is aborted: drop it then, and
-    /// subscribe again.
+    /// Adds to this transaction the offsets of all records that a group member has delivered so far. The member must [commit
+    /// manually](crate::GroupConfig::commit_by_hand). It does not rewind if the transaction is aborted: drop it and subscribe again.
     ///
     /// # Errors
-    /// [`ClientError::Group`] when the group has rebalanced since the member gave out records whose offsets are in no transaction: others
-    /// read them again. Else what the broker answered.
+    /// [`ClientError::Group`] if the group has rebalanced since the member delivered records whose offsets are in no transaction, so that
+    /// other members read them again. Otherwise returns the broker's error.
     pub async fn commit_consumed(&mut self, consumer: &GroupConsumer) -> Result<(), ClientError> {
         match consumer.offsets_for_transaction().await {
             Ok(commit) => self.add_offsets(commit).await,
@@ -74,10 +74,10 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// Commits offsets of a group without members with this transaction.
+    /// Adds the offsets of a group without members to this transaction.
     ///
     /// # Errors
-    /// What the broker answered.
+    /// Returns the broker's error.
     pub async fn commit_offsets(
         &mut self,
         group: &str,
@@ -87,46 +87,46 @@ impl<'a> Transaction<'a> {
         self.add_offsets(CommitOffsetsRequest { from, offsets }).await
     }
 
-    /// Waits until the broker has stored all records that were taken. Nobody reads them before the commit.
+    /// Waits until the broker has stored all accepted records. They are not readable before the commit.
     ///
     /// # Errors
-    /// The first failure of the transaction.
+    /// Returns the first failure of the transaction.
     pub async fn flush(&mut self) -> Result<(), ClientError> {
         self.outbox.send_modify(Outbox::hurry);
         until(&self.outbox, Outbox::is_settled).await;
         self.outbox.borrow().failure().cloned().map_or(Ok(()), Err)
     }
 
-    /// Waits until something of the transaction has failed, for programs that wait for their input meanwhile.
+    /// Waits until the transaction has failed. For programs that wait for their input at the same time.
     pub async fn failed(&self) -> ClientError {
         until(&self.outbox, |outbox| outbox.failure().is_some()).await;
         self.outbox.borrow().failure().cloned().expect("a failure stays")
     }
 
-    /// Makes all of it count. Where the future is dropped, as by a time-out, [`TransactionalProducer::resolve`] gives its outcome, or else
-    /// the next [`begin`](TransactionalProducer::begin).
+    /// Commits the transaction. If the future is dropped, for example by a timeout, [`TransactionalProducer::resolve`] or the next
+    /// [`begin`](TransactionalProducer::begin) returns the outcome.
     ///
     /// # Errors
-    /// [`ClientError::CommitUnknown`] when it may or may not be committed: [`TransactionalProducer::resolve`] finds out. After any
-    /// other nothing of it counts, and it is aborted.
+    /// [`ClientError::CommitUnknown`] if the outcome is unknown; [`TransactionalProducer::resolve`] determines it. After any other error,
+    /// nothing is committed and the transaction is aborted.
     pub fn commit(mut self) -> impl Future<Output = Result<(), ClientError>> + use<'a> {
-        // Here, for the future may be dropped before it is polled.
+        // Set this here, because the future may be dropped before it is polled.
         self.producer.standing = Standing::Uncommitted;
         async move {
             let outcome = self.flush_and_commit().await;
             if self.producer.standing == Standing::Uncommitted {
-                // Its failure is told now; the next transaction only waits for the abort.
+                // The failure is reported now; the next transaction only waits for the abort.
                 self.producer.standing = Standing::Open;
             }
             outcome
         }
     }
 
-    /// Makes nothing of it count. After its time-out this lets the producer go on.
+    /// Aborts the transaction. After a transaction has timed out, this lets the producer continue.
     ///
     /// # Errors
-    /// Nothing of it counts all the same. [`Fenced`](crate::TransactionErrorCode::Fenced): another producer has the id, or an operator
-    /// has aborted the transaction, and this producer has come to its end.
+    /// Nothing is committed even if this fails. [`Fenced`](crate::TransactionErrorCode::Fenced) means that another producer has the ID or
+    /// an operator aborted the transaction, and that this producer is no longer usable.
     pub async fn abort(mut self) -> Result<(), ClientError> {
         self.carriers.abort_all();
         self.producer.abort().await
@@ -135,7 +135,7 @@ impl<'a> Transaction<'a> {
     async fn flush_and_commit(&mut self) -> Result<(), ClientError> {
         if let Err(failure) = self.flush().await {
             self.carriers.abort_all();
-            // What failed first is what has to be told.
+            // The first failure is the one to report.
             drop(self.producer.abort().await);
             return Err(failure);
         }
@@ -154,7 +154,7 @@ impl<'a> Transaction<'a> {
         });
         let placed = loop {
             let mut outcome = Err(AppendError::Full);
-            // Most records join a batch: waking the carriers for each would cost more than the record.
+            // Most records just join a batch, and waking the sending tasks for each would cost more than the record.
             self.outbox.send_if_modified(|outbox| {
                 outcome = outbox.append(&topic, record, timestamp);
                 outcome.as_ref().is_ok_and(|placed| placed.closes_batch)
@@ -185,7 +185,7 @@ impl<'a> Transaction<'a> {
         let client = &self.producer.line.client;
         let mut topic = client.topic(name).await?;
         if !fits(&topic) {
-            // It may have more partitions than when it was last heard of.
+            // The topic may have gained partitions since its metadata was fetched.
             topic = client.refreshed_topic(name).await?;
         }
         self.topics.insert(Arc::clone(&topic.name), Arc::clone(&topic));
@@ -198,7 +198,7 @@ impl<'a> Transaction<'a> {
             return Ok(());
         }
         self.has_begun = true;
-        // Offsets tend to come last: the records travel meanwhile.
+        // Offsets usually come last, so send the records in parallel.
         self.outbox.send_modify(Outbox::hurry);
         let is_member = !commit.from.member.is_empty();
         let mut unanswered = Unanswered(Some(&self.outbox));
@@ -207,7 +207,7 @@ impl<'a> Transaction<'a> {
         self.note(if is_member { added.map_err(ClientError::for_member) } else { added })
     }
 
-    /// A failure is one of the whole transaction.
+    /// Fails the whole transaction if `outcome` is an error.
     fn note(&self, outcome: Result<(), ClientError>) -> Result<(), ClientError> {
         outcome.inspect_err(|error| self.outbox.send_modify(|outbox| outbox.handle_failed(error.clone())))
     }
@@ -216,7 +216,7 @@ impl<'a> Transaction<'a> {
 impl Drop for Transaction<'_> {
     fn drop(&mut self) {
         if self.has_begun && matches!(self.producer.standing, Standing::Open | Standing::Uncommitted) {
-            // Readers wait for its end. Should this come late it names an epoch that is over, and does nothing.
+            // Readers wait for the transaction to end. If this request arrives late, its epoch is stale and it has no effect.
             let (line, holder) = (self.producer.line.clone(), self.producer.holder);
             self.producer.runtime.spawn(async move {
                 let timeout = line.attempts().timeout();
@@ -226,7 +226,7 @@ impl Drop for Transaction<'_> {
     }
 }
 
-/// Fails a transaction of which nobody knows whether it has its offsets, because the future was dropped that added them.
+/// Fails the transaction if the future that adds offsets is dropped, because it is then unknown whether they were added.
 struct Unanswered<'a>(Option<&'a watch::Sender<Outbox>>);
 
 impl Drop for Unanswered<'_> {
@@ -248,7 +248,7 @@ struct Carrier {
 impl Carrier {
     async fn carry(self, partition: PartitionId, linger: Duration) {
         loop {
-            // Due or late: it goes.
+            // Send the batch once it is due or the linger time has passed.
             let _ =
                 tokio::time::timeout(linger, until(&self.outbox, |outbox| outbox.is_due(partition))).await;
             let mut next = None;
@@ -262,7 +262,7 @@ impl Carrier {
                 Err(error) => Err(ClientError::Batch { partition: None, error }),
             };
             if stored.as_ref().is_err_and(|error| error.fault() == Fault::Caller) {
-                // Another topic may have its name by now.
+                // The topic may have been replaced by another with the same name.
                 self.line.client.shared().command(|state, _| state.core.refresh_topic(&self.topic.name));
             }
             self.outbox.send_modify(|outbox| match stored {
@@ -274,6 +274,6 @@ impl Carrier {
 }
 
 async fn until(outbox: &watch::Sender<Outbox>, holds: impl FnMut(&Outbox) -> bool) {
-    // It fails only without a sender.
+    // This can fail only if the sender is dropped.
     drop(outbox.subscribe().wait_for(holds).await);
 }

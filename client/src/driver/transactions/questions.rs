@@ -1,4 +1,4 @@
-//! Questions about transactions by whoever is not their producer.
+//! Transaction requests from clients other than the transaction's producer.
 
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::{self, Api};
@@ -12,12 +12,11 @@ use crate::core::group::{Asked, Loaded};
 use crate::driver::Client;
 use crate::error::ClientError;
 
-/// Every method waits for at most the client's request timeout, also for a coordinator that is still reading its log, unless the client
-/// has [less patience](Client::with_group_patience). Errors are what the coordinator answered ([`ClientError::Transaction`]), or
-/// [`ClientError::TimedOut`]. A broker of a release without transactions refuses them with
-/// [`ErrorCode::UnsupportedVersion`].
+/// Every method waits for at most the client's request timeout, including for a coordinator that is still reading its log, unless the
+/// client has [a shorter limit](Client::with_group_patience). Errors are the coordinator's error ([`ClientError::Transaction`]) or
+/// [`ClientError::TimedOut`]. A broker that predates transactions rejects these requests with [`ErrorCode::UnsupportedVersion`].
 impl Client {
-    /// All transactional ids in order; `only_open`: those whose transactions have not ended everywhere.
+    /// Lists all transactional IDs in order. With `only_open`, lists only those whose transactions have not ended in all partitions.
     ///
     /// # Errors
     /// As above.
@@ -28,7 +27,7 @@ impl Client {
         self.transactions(ListTransactionsRequest { id: None, only_open }).await
     }
 
-    /// A transactional id, and its last transaction.
+    /// Describes a transactional ID and its last transaction.
     ///
     /// # Errors
     /// As above.
@@ -38,11 +37,11 @@ impl Client {
         described.ok_or(ClientError::Protocol { violation: "a description of no transaction" })
     }
 
-    /// Aborts the open transaction of somebody else. Its producer is fenced: another one has to take the id. Only the transaction that is
-    /// open when this is called is aborted, also if the request has to be repeated.
+    /// Aborts another producer's open transaction. That producer is fenced, so a new one has to take the ID. Only the transaction that is
+    /// open at the time of the call is aborted, even if the request has to be repeated.
     ///
     /// # Errors
-    /// As above; [`InvalidState`](crate::TransactionErrorCode::InvalidState) when none is open, or when it has ended meanwhile.
+    /// As above; [`InvalidState`](crate::TransactionErrorCode::InvalidState) if no transaction is open or it has ended in the meantime.
     pub async fn abort_transaction(&self, id: &str) -> Result<(), ClientError> {
         let mut attempts = self.attempts_to_ask();
         let Some(target) = AbortTarget::of(&self.describe_transaction(id).await?) else {
@@ -51,7 +50,7 @@ impl Client {
         loop {
             match self.abort_once(id, Some(target)).await {
                 Ok(()) => return Ok(()),
-                // An older broker or coordinator takes no target. Without one, a second attempt could abort the next transaction.
+                // An older broker or coordinator does not accept a target. Without one, a second attempt could abort the next transaction.
                 Err(
                     ClientError::Refused { code: ErrorCode::MalformedRequest, .. }
                     | ClientError::Transaction { code: TransactionErrorCode::InvalidRequest, .. },

@@ -1,4 +1,4 @@
-//! System calls on files, which take as long as the disk does.
+//! Blocking file system calls for the epoll engine's threads.
 #![expect(unsafe_code, reason = "close(2) that tells what came of it")]
 
 use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -17,15 +17,15 @@ use super::sockets::{last_error, number};
 use crate::effect::WriteSync;
 use crate::ring::operations::{DIRECTORY_FLAGS, DIRECTORY_MODE, FILE_MODE, FileCall};
 
-/// Carries out requests about files, on any thread.
+/// Executes file operations on any thread.
 #[derive(Debug)]
 pub(super) struct Disk {
-    /// Writes are asked to be durable themselves (`RWF_DSYNC`), until the kernel or the filesystem turns out not to know that.
+    /// Whether writes use `RWF_DSYNC`. Cleared once the kernel or the filesystem turns out not to support it.
     has_durable_writes: AtomicBool,
-    /// The syncs that stand in for it, one at a time, with the last error. The kernel tells of a failed write only once, to whichever
-    /// sync comes first: no write that was under way then may be reported as durable.
+    /// Serializes the syncs that replace `RWF_DSYNC`, and holds the last error. The kernel reports a failed write only once, to the first
+    /// sync, so no write that was in flight at that time may be reported as durable.
     syncs: Mutex<Errno>,
-    /// How many of them have failed.
+    /// Number of those syncs that have failed.
     syncs_failed: AtomicU64,
 }
 
@@ -38,11 +38,11 @@ impl Disk {
         }
     }
 
-    /// A count or a descriptor, or the operating system's error number.
+    /// Executes `call`. Returns a count or a descriptor, or the errno.
     pub(super) fn carry_out(&self, call: &mut FileCall) -> Result<usize, i32> {
         loop {
             match self.attempt(call) {
-                // Some network filesystems let signals end a call. A descriptor is gone even then.
+                // On some network filesystems a signal can interrupt a call. `close` is not retried: the descriptor is released regardless.
                 Err(Errno::INTR) if !matches!(call, FileCall::Close { .. }) => {}
                 outcome => return outcome.map_err(Errno::raw_os_error),
             }
@@ -97,12 +97,12 @@ impl Disk {
         }
     }
 
-    /// What it counts as written is on stable storage.
+    /// Writes `bytes` and returns how many were written. Those are on stable storage.
     fn write_durably(&self, file: RawFd, position: u64, bytes: &[u8]) -> Result<usize, Errno> {
         if self.has_durable_writes.load(Ordering::Relaxed) {
             match pwritev2(borrow(file), &[IoSlice::new(bytes)], position, ReadWriteFlags::DSYNC) {
-                // Linux before 4.7, gVisor, a filesystem that knows no flags, or a filter that does not know this call; or else something
-                // that a plain write tells as well.
+                // The flag is unsupported (Linux before 4.7, gVisor, the filesystem, or a filter that does not know this call), or this is
+                // an error that a plain write reports too.
                 Err(Errno::NOSYS | Errno::OPNOTSUPP | Errno::INVAL | Errno::PERM | Errno::ACCESS) => {}
                 outcome => return outcome,
             }
@@ -113,7 +113,7 @@ impl Disk {
         self.sync_written(file, failed_before).map(|()| written)
     }
 
-    /// Syncs what was written after so many syncs had failed.
+    /// Syncs a write that began when `failed_before` syncs had failed. Fails if another sync has failed since.
     fn sync_written(&self, file: RawFd, failed_before: u64) -> Result<(), Errno> {
         let mut last_error = self.syncs.lock().unwrap_or_else(PoisonError::into_inner);
         if self.syncs_failed.load(Ordering::Acquire) != failed_before {
@@ -133,7 +133,7 @@ const fn flags_of(flags: i32) -> OFlags {
 }
 
 fn close(file: RawFd) -> Result<usize, Errno> {
-    // SAFETY: the table of files has given this descriptor away, and this request comes once.
+    // SAFETY: the file table has given up ownership of this descriptor, and this request is executed only once.
     let outcome = unsafe { libc::close(file) };
     if outcome == 0 { Ok(0) } else { Err(last_error()) }
 }

@@ -1,7 +1,7 @@
-//! The loop's work without io_uring: epoll tells which sockets are ready, and threads wait for the disk.
+//! The engine for systems without io_uring: epoll reports ready sockets, and threads perform disk IO.
 //!
-//! Whatever is likely to succeed is tried first, and epoll asked only when there is nothing to do. Bytes are received when the
-//! carrier asks for the next completion, one connection after the other, so that one buffer serves all.
+//! Operations that are likely to succeed are tried first, and epoll is queried only when there is nothing else to do. Bytes are received
+//! when the carrier asks for the next completion, one connection at a time, so one buffer serves all connections.
 #![expect(unsafe_code, reason = "descriptors by number, as operations name them")]
 
 mod disk;
@@ -36,47 +36,47 @@ use super::tokens::{OperationId, Token};
 /// Events taken from epoll at a time.
 const EVENTS_MAX: usize = 256;
 const NANOS_PER_MILLI: u32 = 1_000_000;
-/// Longest that epoll is asked to wait at a time: it counts milliseconds in 31 bits.
+/// Maximum timeout of one epoll wait, which counts milliseconds in 31 bits.
 const WAIT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Owns the operations under way, what epoll watches for them, and the threads.
+/// The epoll engine. Owns the in-flight operations, their epoll registrations and the file threads.
 pub(super) struct Epoll {
     threads: Threads,
     watched: Watched,
     /// Rung by other shards, and by threads with results.
     bell: Doorbell,
     slots: Slots<Stage>,
-    /// Sends that leave with the next submission.
+    /// Sends to be attempted at the next submission.
     sends: VecDeque<OperationId>,
     pacing: Pacing<OperationId>,
-    /// Those that are worth a look, oldest first; some may have been cancelled since.
+    /// Operations that may be able to proceed, oldest first. Some may have been cancelled since.
     ready: VecDeque<OperationId>,
     completed: VecDeque<Completion>,
-    /// The last completion was looked for among `ready` first.
+    /// Whether the last search for a completion tried `ready` first.
     looked_first: bool,
-    /// For bytes that are lent.
+    /// The receive buffer that the host borrows.
     lent: Box<[u8]>,
     events: Vec<Event>,
     has_sends: bool,
     has_writes: bool,
-    /// Why the doorbell cannot be heard; told with the next submission.
+    /// The error that prevents watching the doorbell. Reported at the next submission.
     failure: Option<Errno>,
     counters: RingCounters,
 }
 
-/// How far an operation is.
+/// The progress of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// Its turn to be tried comes, or a thread has it.
+    /// Queued for an attempt, or held by a thread.
     Begun,
-    /// epoll will tell when it is worth another look.
+    /// Waiting for epoll to report readiness.
     Waits,
-    /// Its completion is there.
+    /// Its completion is available.
     Ended,
 }
 
 impl Epoll {
-    /// With a buffer of `bytes` for receives, and threads that run on any of `cores`.
+    /// Creates the engine with a receive buffer of `bytes` and threads that run on any of `cores`.
     pub(super) fn create(bytes: u32, cores: Option<CpuSet>) -> Result<Self, RingError> {
         let watched = Watched::create().map_err(|errno| call_failed("epoll_create1", errno))?;
         let bell = Doorbell::create().map_err(|error| RingError::call("eventfd2", &error))?;
@@ -102,7 +102,7 @@ impl Epoll {
         })
     }
 
-    /// Tries the operation `id`, unless it has ended. What came of it, unless it has to wait.
+    /// Attempts the operation `id` unless it has ended. Returns its completion, or `None` if it has to wait.
     fn attempt(&mut self, id: OperationId) -> Option<Completion> {
         let Some((operation, &mut Stage::Begun)) = self.slots.find(id) else { return None };
         let (descriptor, owner, side) = sockets::place(operation);
@@ -116,7 +116,7 @@ impl Epoll {
         }
     }
 
-    /// Lets the operation `id` wait until epoll says that it is worth a look. What came of it if that cannot be.
+    /// Parks the operation `id` until epoll reports readiness. Returns a failed completion if it cannot be registered.
     fn wait(&mut self, id: OperationId) -> Option<Completion> {
         let (operation, stage) = self.slots.find(id).expect("it was begun");
         let (descriptor, owner, side) = sockets::place(operation);
@@ -144,7 +144,7 @@ impl Epoll {
         Completion { token: Token::Operation(id), result, buffer, emptied }
     }
 
-    /// Takes in what threads have done. Whether there was any.
+    /// Collects the results of the file threads. Returns whether there were any.
     fn collect(&mut self) -> bool {
         let before = self.completed.len();
         while let Some((Job { id, token, call }, result)) = self.threads.poll() {
@@ -155,7 +155,7 @@ impl Epoll {
         self.completed.len() > before
     }
 
-    /// Lets the sends go that were started, and those next that were held back.
+    /// Attempts the queued sends, and queues the next ones that pacing had deferred.
     fn begin(&mut self) -> Result<(), RingError> {
         while let Some(id) = self.sends.pop_front() {
             let completion = self.attempt(id);
@@ -170,7 +170,7 @@ impl Epoll {
         }
     }
 
-    /// Takes in what epoll has to tell within whole milliseconds; at once if there is something.
+    /// Waits up to `timeout`, in whole milliseconds, for epoll events and marks their operations ready.
     fn look(&mut self, timeout: Option<Duration>) -> Result<(), RingError> {
         let timeout = timeout.map(|timeout| timespec(timeout.min(WAIT_MAX)));
         self.events.clear();
@@ -188,7 +188,7 @@ impl Epoll {
         Ok(())
     }
 
-    /// Sleeps until epoll has something to tell, or `timeout` has passed.
+    /// Sleeps until epoll has an event or `timeout` elapses.
     fn sleep(&mut self, timeout: Option<Duration>) -> Result<(), RingError> {
         self.counters.enters += 1;
         let Some(timeout) = timeout else { return self.look(None) };
@@ -200,7 +200,7 @@ impl Epoll {
                 return Ok(());
             }
         }
-        // What is left is less than epoll_wait can count before Linux 5.11.
+        // The remainder is below the resolution of epoll_wait before Linux 5.11.
         match poll(&mut [PollFd::new(&self.watched, PollFlags::IN)], Some(&timespec(rest))) {
             Ok(0) | Err(Errno::INTR) => Ok(()),
             Ok(_) => self.look(Some(Duration::ZERO)),
@@ -266,7 +266,7 @@ impl Engine for Epoll {
         match stage {
             Stage::Ended => return,
             Stage::Waits => self.watched.forget(id, sockets::place(operation).0),
-            // It is passed over when its turn comes.
+            // The operation stays queued and is skipped when it is reached.
             Stage::Begun => {}
         }
         let completion = self.end(id, Err(libc::ECANCELED), false);
@@ -286,7 +286,7 @@ impl Engine for Epoll {
 
     fn completion(&mut self) -> Option<Completion> {
         self.collect();
-        // In turns, so that neither keeps the other waiting.
+        // Alternate between `ready` and `completed` so that neither starves.
         self.looked_first = !self.looked_first;
         let mut completion = if self.looked_first { None } else { self.completed.pop_front() };
         while completion.is_none() {
@@ -337,10 +337,10 @@ impl Engine for Epoll {
     }
 }
 
-/// A descriptor that an operation names.
+/// Borrows a raw descriptor that an operation refers to.
 fn borrow<'call>(descriptor: RawFd) -> BorrowedFd<'call> {
-    // SAFETY: descriptors belong to tables that close them only with nothing under way on them, or after the engine is dropped,
-    // which waits for its threads; and no caller keeps what it borrows longer than one system call.
+    // SAFETY: descriptors belong to tables that close them only when no operation on them is in flight, or after the engine is dropped,
+    // which joins its threads. No caller keeps the borrow for longer than one system call.
     unsafe { BorrowedFd::borrow_raw(descriptor) }
 }
 

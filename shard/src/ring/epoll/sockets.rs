@@ -1,4 +1,4 @@
-//! System calls on sockets that never wait.
+//! Non-blocking socket system calls for the epoll engine.
 #![expect(unsafe_code, reason = "sendmsg with a list of segments that outlives the call")]
 
 use std::io;
@@ -14,7 +14,7 @@ use crate::ring::operations::Operation;
 use crate::ring::outgoing::{Outgoing, Piece};
 use crate::ring::pacing::PIECE_BYTES;
 
-/// What came of a look.
+/// The outcome of attempting an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Attempt {
     /// The operation has ended.
@@ -24,14 +24,14 @@ pub(super) enum Attempt {
         /// There is no more to read, as far as is known.
         emptied: bool,
     },
-    /// It has to wait.
+    /// The operation would block.
     Waits,
 }
 
-/// Which descriptor an operation is about, whose that is, and what it waits for.
+/// Returns an operation's descriptor, the descriptor's owner and the readiness that the operation waits for.
 ///
 /// # Panics
-/// For a file, which no operation waits for in this way.
+/// Panics for a file operation, which does not use epoll.
 pub(super) fn place(operation: &Operation) -> (RawFd, Owner, Side) {
     match operation {
         Operation::Accept { socket, .. } => (*socket, Owner::Shard, Side::In),
@@ -46,12 +46,12 @@ pub(super) fn place(operation: &Operation) -> (RawFd, Owner, Side) {
     }
 }
 
-/// For calls that have no flag for it: to accept, and to connect.
+/// Makes `socket` non-blocking, for accept and connect, which have no per-call flag for it.
 pub(super) fn never_block(socket: RawFd) {
     ioctl_fionbio(borrow(socket), true).expect("every socket can be asked not to block");
 }
 
-/// Tries `operation`. Bytes that are lent go to `lent`.
+/// Attempts `operation`. A receive without its own buffer writes to `lent`.
 pub(super) fn attempt(operation: &mut Operation, lent: &mut [u8]) -> Attempt {
     loop {
         let attempt = attempt_once(operation, lent);
@@ -78,13 +78,13 @@ fn attempt_once(operation: &mut Operation, lent: &mut [u8]) -> Attempt {
             received(count.map(|(_, count)| count), length)
         }
         Operation::Send { socket, outgoing, .. } => ended(send_piece(*socket, outgoing), false),
-        // That it rang is all there is to know.
+        // The eventfd's counter is irrelevant; only the wake-up matters.
         Operation::Hear { .. } => ended(Ok(0), true),
         Operation::File { .. } => unreachable!("files are the threads' matter"),
     }
 }
 
-/// A stream that fills less than the `room` it is given has no more.
+/// Converts the result of a receive. A receive that fills less than `room` has drained the socket.
 fn received(count: Result<usize, Errno>, room: usize) -> Attempt {
     ended(count, count.is_ok_and(|count| count < room))
 }
@@ -96,7 +96,7 @@ fn ended(outcome: Result<usize, Errno>, emptied: bool) -> Attempt {
     }
 }
 
-/// Begins to connect, or tells how that ended: asked again, the kernel says so.
+/// Starts connecting or, when called again, returns the outcome that the kernel reports.
 fn connect(socket: &OwnedFd, address: &SockAddr) -> Attempt {
     let outcome = match SockRef::from(socket).connect(address) {
         Ok(()) => Ok(0),
@@ -114,14 +114,14 @@ fn send_piece(socket: RawFd, outgoing: &mut Outgoing) -> Result<usize, Errno> {
     match outgoing.piece() {
         Piece::One(bytes) => send(borrow(socket), bytes, flags),
         Piece::Several(message) => {
-            // SAFETY: the message leads to a list of segments, and both live on in `outgoing`; the call only reads them.
+            // SAFETY: the message points to a list of segments, and `outgoing` keeps both alive. The call only reads them.
             let sent = unsafe { libc::sendmsg(socket, message, flags.bits().cast_signed()) };
             usize::try_from(sent).map_err(|_| last_error())
         }
     }
 }
 
-/// Why a call of the C library has failed just now.
+/// Returns the errno of the libc call that just failed.
 pub(super) fn last_error() -> Errno {
     errno_of(&io::Error::last_os_error())
 }
@@ -130,7 +130,7 @@ fn errno_of(error: &io::Error) -> Errno {
     Errno::from_io_error(error).unwrap_or(Errno::IO)
 }
 
-/// A descriptor as the result of a completion, which passes it on to whoever takes it.
+/// Converts a descriptor into a completion result. Ownership passes to the receiver of the completion.
 pub(super) fn number(descriptor: OwnedFd) -> usize {
     usize::try_from(descriptor.into_raw_fd()).expect("open descriptors are not negative")
 }

@@ -1,8 +1,7 @@
-//! Threads that wait for the disk in the loop's place.
+//! Thread pools that perform blocking disk IO for the event loop.
 //!
-//! Each kind of request has its own, so that no record waits for its log, and no reader for its bytes, behind slow work that
-//! nobody waits for. The first of each kind starts with the shard, so that work always gets done; the others start when there is
-//! more to do than those there are can take.
+//! Each kind of request has its own pool, so log writes and reads never queue behind slow background work. The first thread of each pool
+//! starts with the shard, which guarantees progress. More start when the existing threads cannot keep up.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -20,16 +19,16 @@ use crate::ring::operations::FileCall;
 use crate::ring::tokens::OperationId;
 use crate::ring::work_queue::WorkQueue;
 
-/// A request about a file, on its way to a thread or back.
+/// A file request on its way to or from a thread.
 #[derive(Debug)]
 pub(super) struct Job {
     pub(super) id: OperationId,
     pub(super) token: FileToken,
-    /// With the memory that it reads or writes, which belongs to the thread meanwhile.
+    /// The call and the memory it reads or writes, which the thread owns in the meantime.
     pub(super) call: FileCall,
 }
 
-/// Of the requests for one shard's files.
+/// The thread pools for one shard's file requests.
 #[derive(Debug)]
 pub(super) struct Threads {
     lanes: [Lane; 4],
@@ -38,7 +37,7 @@ pub(super) struct Threads {
     results: Receiver<(Job, Result<usize, i32>)>,
 }
 
-/// What all threads of a shard have in common.
+/// State shared by all file threads of a shard.
 #[derive(Debug)]
 struct Shared {
     disk: Disk,
@@ -56,10 +55,10 @@ struct Lane {
     max: usize,
 }
 
-/// How many threads each lane may have. More groups of the log at a time make no disk faster.
+/// Maximum number of threads in each lane. Writing more commit groups concurrently makes no disk faster.
 const THREADS_MAX: [usize; 4] = [16, 8, 8, 8];
 
-/// The place of the lane for `call`.
+/// Returns the index of the lane for `call`.
 const fn lane_of(call: &FileCall) -> usize {
     match call {
         FileCall::Write { sync: WriteSync::Durable, .. } => 0,
@@ -70,10 +69,11 @@ const fn lane_of(call: &FileCall) -> usize {
 }
 
 impl Threads {
-    /// Results ring `bell` if the loop sleeps. The threads run on any of `cores`, so that none has to wait for the loop's core.
+    /// Starts the threads. A result rings `bell` if the event loop is asleep. The threads run on any of `cores`, so that they do not wait
+    /// for the event loop's core.
     ///
     /// # Errors
-    /// When a thread cannot be started.
+    /// Returns an error if a thread cannot be started.
     pub(super) fn start(bell: Doorbell, cores: Option<CpuSet>) -> io::Result<Self> {
         let (sender, results) = channel();
         let lane = |max| Lane { queue: Arc::default(), threads: Vec::new(), max };
@@ -89,7 +89,7 @@ impl Threads {
         Ok(threads)
     }
 
-    /// Has `job` done; [`poll`](Self::poll) gives it back.
+    /// Queues `job`. [`poll`](Self::poll) returns it with its result.
     pub(super) fn push(&mut self, job: Job) {
         let lane = &mut self.lanes[lane_of(&job.call)];
         let is_short = lane.queue.push(job);
@@ -97,37 +97,37 @@ impl Threads {
             && lane.threads.len() < lane.max
             && let Err(error) = lane.grow(&self.shared, &self.sender)
         {
-            // Those that there are get it done.
+            // The existing threads will handle the job.
             lane.max = lane.threads.len();
-            tracing::warn!(%error, threads = lane.max, "no more threads can be started that read and write files");
+            tracing::warn!(%error, threads = lane.max, "cannot start more file IO threads");
         }
     }
 
-    /// The next request that has ended, and its result.
+    /// Returns the next finished request and its result.
     pub(super) fn poll(&self) -> Option<(Job, Result<usize, i32>)> {
         self.results.try_recv().ok()
     }
 
-    /// Announces that the loop will sleep; look at [`poll`](Self::poll) afterwards, and sleep only if it gives nothing.
+    /// Announces that the event loop will sleep. Call [`poll`](Self::poll) afterwards, and sleep only if it returns nothing.
     pub(super) fn prepare_sleep(&self) {
         self.shared.asleep.prepare_sleep();
     }
 
-    /// Takes the announcement back.
+    /// Reverts `prepare_sleep`.
     pub(super) fn stay_awake(&self) {
         self.shared.asleep.stay_awake();
     }
 }
 
 impl Drop for Threads {
-    /// What nobody has begun is not done any more. What is being done ends first: then nothing touches the shard's files and
-    /// descriptors any more.
+    /// Discards the jobs that have not started and waits for the running ones. Afterwards no thread accesses the shard's files or
+    /// descriptors.
     fn drop(&mut self) {
         for lane in &self.lanes {
             lane.queue.close();
         }
         for thread in self.lanes.iter_mut().flat_map(|lane| lane.threads.drain(..)) {
-            // Its panics have been told as results.
+            // The thread's panics have already been reported as results.
             let _ = thread.join();
         }
     }
@@ -137,11 +137,11 @@ impl Lane {
     fn grow(&mut self, shared: &Arc<Shared>, sender: &Sender<(Job, Result<usize, i32>)>) -> io::Result<()> {
         let (queue, shared, sender) = (Arc::clone(&self.queue), Arc::clone(shared), sender.clone());
         let work = move || {
-            // Where it is refused, it runs where the loop does.
+            // If this fails, the thread runs on the event loop's cores.
             let _ = shared.cores.map(|cores| sched_setaffinity(None, &cores));
             while let Some(mut job) = queue.next() {
                 let call = AssertUnwindSafe(|| shared.disk.carry_out(&mut job.call));
-                // After a panic nobody knows what is on the disk, as after an error of the device.
+                // After a panic the state on disk is unknown, as after a device error.
                 let result = catch_unwind(call).unwrap_or(Err(libc::EIO));
                 if sender.send((job, result)).is_ok() && shared.asleep.should_wake() {
                     shared.bell.ring();

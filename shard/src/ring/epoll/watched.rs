@@ -1,8 +1,7 @@
-//! What epoll watches: which descriptors, what is known of them, and which operations wait for them.
+//! Tracks the descriptors registered with epoll, their known readiness, and the operations waiting on them.
 //!
-//! Each is registered once, edge-triggered, when something first has to wait for it. epoll forgets a descriptor when it is
-//! closed, and nobody tells this table; so each entry says whose it is, and a number that came back to another owner is
-//! registered anew.
+//! A descriptor is registered once, edge-triggered, when an operation first has to wait on it. epoll drops a closed descriptor without this
+//! table being notified. Each entry therefore records its owner, and a descriptor number reused by another owner is registered again.
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd, RawFd};
 
@@ -13,27 +12,27 @@ use super::borrow;
 use crate::event::ConnectionId;
 use crate::ring::tokens::OperationId;
 
-/// Whose descriptor it is.
+/// The owner of a descriptor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Owner {
-    /// The shard's, until it ends: a listening socket, the doorbell.
+    /// The shard, for its whole lifetime: a listening socket or the doorbell.
     Shard,
-    /// A connection that is being made.
+    /// An outgoing connection that is being established.
     Dial,
-    /// A connection; the name is never used again.
+    /// An established connection. Its ID is never reused.
     Connection(ConnectionId),
 }
 
 /// What an operation waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Side {
-    /// Bytes, a client, a ring of the doorbell.
+    /// Readability: bytes, a new client or the doorbell.
     In,
-    /// Room, or the end of a dial.
+    /// Writability: buffer space, or the end of a connection attempt.
     Out,
 }
 
-/// All of a shard, by the number of the descriptor.
+/// A shard's epoll registrations, indexed by descriptor number.
 #[derive(Debug)]
 pub(super) struct Watched {
     epoll: OwnedFd,
@@ -42,19 +41,19 @@ pub(super) struct Watched {
 
 #[derive(Clone, Debug, Default)]
 struct Place {
-    /// None: nothing is registered under this number that matters.
+    /// `None` if no relevant registration exists under this number.
     owner: Option<Owner>,
-    /// Of the registration, so that a late event of a former one is told apart.
+    /// Identifies the registration, so that late events of a previous one are ignored.
     serial: u32,
-    /// Something may have come since the last look.
+    /// Data may have arrived since the last read.
     is_readable: bool,
-    /// The peer sends no more, or the connection is broken: a look always says so.
+    /// The peer has stopped sending or the connection is broken, which every read reports.
     has_ended: bool,
     reader: Option<OperationId>,
     writer: Option<OperationId>,
 }
 
-/// Marks what belongs to no descriptor of the table.
+/// Event data for a descriptor that is not in the table.
 const OTHER: u64 = u64::MAX;
 
 const INTEREST: EventFlags =
@@ -66,18 +65,18 @@ impl Watched {
         Ok(Self { epoll: epoll::create(CreateFlags::CLOEXEC)?, places: Vec::new() })
     }
 
-    /// Lets `eventfd` end waits. As it is edge-triggered, nobody has to read it.
+    /// Registers `eventfd` so that it interrupts waits. It is edge-triggered and never has to be read.
     pub(super) fn add_bell(&self, eventfd: BorrowedFd<'_>) -> Result<(), Errno> {
         epoll::add(&self.epoll, eventfd, EventData::new_u64(OTHER), EventFlags::IN | EventFlags::ET)
     }
 
-    /// Whether a look at `descriptor` may find something to read.
+    /// Returns whether a read from `descriptor` may find data.
     pub(super) fn is_readable(&self, descriptor: RawFd, owner: Owner) -> bool {
         let place = self.places.get(number(descriptor));
         place.is_some_and(|place| place.owner == Some(owner) && place.is_readable)
     }
 
-    /// Everything was read that `owner` had.
+    /// Records that `owner` has read everything available on `descriptor`.
     pub(super) fn emptied(&mut self, descriptor: RawFd, owner: Owner) {
         let place = self.places.get_mut(number(descriptor));
         if let Some(place) = place.filter(|place| place.owner == Some(owner)) {
@@ -85,8 +84,8 @@ impl Watched {
         }
     }
 
-    /// `operation` waits until [`handle`](Self::handle) gives it back. To be called only after a look that found nothing, or if
-    /// [`is_readable`](Self::is_readable) says that there is nothing.
+    /// Parks `operation` until [`handle`](Self::handle) returns it. Call this only after an attempt that would have blocked, or if
+    /// [`is_readable`](Self::is_readable) returns false.
     pub(super) fn wait(
         &mut self,
         operation: OperationId,
@@ -103,9 +102,9 @@ impl Watched {
             let serial = place.serial.wrapping_add(1);
             *place = Place { serial, ..Place::default() };
             let data = EventData::new_u64(u64::from(serial) << 32 | number as u64);
-            // Either tells at once what is there already.
+            // Both add and modify report existing readiness immediately.
             match epoll::add(&self.epoll, borrow(descriptor), data, INTEREST) {
-                // It was dialled before it was a connection.
+                // The socket was already registered while it was connecting.
                 Err(Errno::EXIST) => epoll::modify(&self.epoll, borrow(descriptor), data, INTEREST)?,
                 added => added?,
             }
@@ -118,7 +117,7 @@ impl Watched {
         Ok(())
     }
 
-    /// `operation` does not wait any more.
+    /// Removes `operation` as a waiter on `descriptor`.
     pub(super) fn forget(&mut self, operation: OperationId, descriptor: RawFd) {
         let Some(place) = self.places.get_mut(number(descriptor)) else { return };
         for waiting in [&mut place.reader, &mut place.writer] {
@@ -126,14 +125,14 @@ impl Watched {
         }
     }
 
-    /// The owner of `descriptor` is another one from now on, or it is closed.
+    /// Records that `descriptor` is changing its owner or being closed.
     pub(super) fn disown(&mut self, descriptor: RawFd) {
         if let Some(place) = self.places.get_mut(number(descriptor)) {
             place.owner = None;
         }
     }
 
-    /// Takes in what epoll told. The operations that need not wait any more.
+    /// Handles an epoll event. Returns the operations that no longer need to wait.
     pub(super) fn handle(&mut self, event: &Event) -> [Option<OperationId>; 2] {
         let (data, flags) = (event.data.u64(), event.flags);
         let place =

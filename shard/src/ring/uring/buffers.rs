@@ -1,4 +1,4 @@
-//! Buffers that the kernel picks from when bytes arrive, so that a connection waiting for bytes holds none.
+//! Provided buffers, from which the kernel picks when bytes arrive, so that an idle connection holds no buffer.
 #![expect(unsafe_code, reason = "memory shared with the kernel: the ring of provided buffers")]
 
 use core::slice;
@@ -15,23 +15,23 @@ pub(super) const BUFFER_GROUP: u16 = 0;
 
 const PAGE_BYTES: usize = 4096;
 
-/// A ring of buffer descriptors, which the kernel reads, and behind it the buffers themselves, which it fills.
+/// A ring of buffer descriptors, which the kernel reads, followed by the buffers, which it fills.
 #[derive(Debug)]
 pub(super) struct ReceiveBuffers {
-    /// `layout` bytes from the allocator, owned by this.
+    /// An owned allocation with layout `layout`.
     memory: *mut u8,
     layout: Layout,
     count: u16,
     buffer_bytes: u32,
-    /// How many descriptors were ever put into the ring, wrapping.
+    /// Total number of descriptors put into the ring, wrapping.
     tail: u16,
 }
 
 impl ReceiveBuffers {
-    /// Registers `count` buffers with `ring`. They must live until the ring has nothing under way that could pick one.
+    /// Registers `count` buffers with `ring`. They must live until no in-flight operation could pick one.
     ///
     /// # Panics
-    /// Unless `count` is a power of two up to 32,768 and `buffer_bytes` positive.
+    /// Panics unless `count` is a power of two up to 32,768 and `buffer_bytes` is positive.
     pub(super) fn register(ring: &IoUring, count: u16, buffer_bytes: u32) -> Result<Self, RingError> {
         assert!(count.is_power_of_two(), "the kernel wants a power of two of receive buffers, not {count}");
         assert!(buffer_bytes > 0, "a receive buffer holds at least a byte");
@@ -43,8 +43,8 @@ impl ReceiveBuffers {
             handle_alloc_error(layout);
         }
         let mut buffers = Self { memory, layout, count, buffer_bytes, tail: 0 };
-        // SAFETY: the descriptors are `count` zeroed entries at a page boundary; they stay allocated while the ring can
-        // read them, because their owner lets go of them only with nothing under way, or never.
+        // SAFETY: the descriptors are `count` zeroed, page-aligned entries. They stay allocated while the ring can read them, because their
+        // owner frees them only when no operation is in flight, and otherwise leaks them.
         let registered = unsafe {
             ring.submitter().register_buf_ring_with_flags(memory.addr() as u64, count, BUFFER_GROUP, 0)
         };
@@ -61,7 +61,7 @@ impl ReceiveBuffers {
         Ok(buffers)
     }
 
-    /// The first `length` bytes of a buffer that a completion named.
+    /// Returns the first `length` bytes of a buffer that a completion named.
     pub(super) fn lent(&self, buffer: u16, length: usize) -> &[u8] {
         assert!(length <= self.buffer_bytes as usize, "the kernel fills at most a whole buffer");
         let start = self.buffer(buffer);
@@ -75,9 +75,9 @@ impl ReceiveBuffers {
         let start = self.buffer(buffer);
         let place = usize::from(self.tail & (self.count - 1));
         let descriptors = self.memory.cast::<BufRingEntry>();
-        // SAFETY: `place` is below `count`, so that the entry lies within the allocation.
+        // SAFETY: the index is below `count`, so the entry lies within the allocation.
         let descriptor = unsafe { descriptors.add(place) };
-        // SAFETY: an initialised entry that nobody else refers to; the kernel reads it only once the tail has passed it.
+        // SAFETY: the entry is initialised and not aliased. The kernel reads it only once the tail has passed it.
         let descriptor = unsafe { &mut *descriptor };
         descriptor.set_addr(start.addr() as u64);
         descriptor.set_len(self.buffer_bytes);
@@ -92,7 +92,7 @@ impl ReceiveBuffers {
         tail.store(self.tail, Ordering::Release);
     }
 
-    /// Where `buffer` begins.
+    /// Returns the start address of `buffer`.
     fn buffer(&self, buffer: u16) -> *mut u8 {
         assert!(buffer < self.count, "the kernel names a buffer that it was given");
         let offset = descriptors_bytes(self.count) + usize::from(buffer) * self.buffer_bytes as usize;
@@ -108,7 +108,7 @@ impl Drop for ReceiveBuffers {
     }
 }
 
-/// Bytes of the descriptors, in whole pages so that buffers begin at a page.
+/// Returns the size of the descriptors, rounded up to whole pages so that the buffers start at a page boundary.
 const fn descriptors_bytes(count: u16) -> usize {
     (count as usize * size_of::<BufRingEntry>()).next_multiple_of(PAGE_BYTES)
 }

@@ -1,4 +1,4 @@
-//! Operations as io_uring wants them.
+//! Builds io_uring submission entries from operations.
 
 use std::os::fd::{AsRawFd, RawFd};
 
@@ -17,7 +17,7 @@ const POLL_FIRST: u16 = 1 << 0;
 /// The kernel reads and writes at most this many bytes at once (`MAX_RW_COUNT`).
 const CALL_BYTES_MAX: usize = 0x7fff_f000;
 
-/// The request for `operation`. Its pointers lead to the heap, so that moving the operation is harmless.
+/// Builds the entry for `operation`. Its pointers refer to the heap, so the operation may be moved.
 pub(super) fn entry(operation: &mut Operation) -> squeue::Entry {
     match operation {
         Operation::Accept { socket, .. } => {
@@ -73,14 +73,14 @@ fn file_entry(call: &mut FileCall) -> squeue::Entry {
             opcode::OpenAt::new(types::Fd(*directory), path.as_ptr()).flags(DIRECTORY_FLAGS).build()
         }
         FileCall::SyncDirectory { directory } => opcode::Fsync::new(types::Fd(directory.as_raw_fd())).build(),
-        // On a thread of the kernel's: the last close of a removed file frees its blocks, which takes a while.
+        // Run on a kernel worker thread: the last close of an unlinked file frees its blocks, which is slow.
         FileCall::Close { file } => opcode::Close::new(types::Fd(*file)).build().flags(squeue::Flags::ASYNC),
         FileCall::Remove { directory, path, flags } => {
             opcode::UnlinkAt::new(types::Fd(*directory), path.as_ptr()).flags(*flags).build()
         }
         FileCall::Rename { directory, from, to } => {
             let directory = types::Fd(*directory);
-            // Without flags: some filesystems refuse them all.
+            // No flags, because some filesystems reject all of them.
             opcode::RenameAt::new(directory, from.as_ptr(), directory, to.as_ptr()).build()
         }
         FileCall::Link { directory, from, to } => {
@@ -100,9 +100,9 @@ fn file_entry(call: &mut FileCall) -> squeue::Entry {
     }
 }
 
-/// Sends what is left, or a piece of it.
+/// Builds the entry that sends the remaining bytes, or a chunk of them.
 fn send_entry(socket: RawFd, outgoing: &mut Outgoing) -> squeue::Entry {
-    // The kernel itself goes on after a short send, without a turn of the loop in between.
+    // With MSG_WAITALL the kernel continues a short send without an event loop iteration in between.
     let flags = libc::MSG_WAITALL | libc::MSG_NOSIGNAL;
     match outgoing.piece() {
         Piece::One(bytes) => {
@@ -114,10 +114,10 @@ fn send_entry(socket: RawFd, outgoing: &mut Outgoing) -> squeue::Entry {
     }
 }
 
-/// The only place where io_uring is asked to write to a file.
+/// Builds a file write entry. All io_uring file writes go through this function.
 ///
 /// # Panics
-/// When a durable write does not carry `RWF_DSYNC`.
+/// Panics if a durable write does not carry `RWF_DSYNC`.
 fn write_entry(file: RawFd, position: u64, bytes: &Bytes, sync: WriteSync) -> squeue::Entry {
     let flags = match sync {
         WriteSync::Durable => libc::RWF_DSYNC,

@@ -1,4 +1,4 @@
-//! The ring and everything handed to it: memory goes in with an operation and comes out with its completion, never before.
+//! The io_uring engine. Memory is handed over with an operation and returned only with its completion.
 #![expect(unsafe_code, reason = "submission to io_uring")]
 
 mod buffers;
@@ -26,27 +26,27 @@ use super::pacing::Pacing;
 use super::slots::Slots;
 use super::tokens::{OperationId, Token};
 
-/// Owns the ring, the operations under way on it, and the buffers it picks from.
+/// Owns the ring, its in-flight operations and its provided buffers.
 ///
-/// Dropped with operations under way, as a panic does, it leaks their memory: the kernel may still write to it.
+/// If dropped with operations in flight, as during a panic, it leaks their memory because the kernel may still write to it.
 pub(super) struct Uring {
     ring: IoUring,
     buffers: ManuallyDrop<ReceiveBuffers>,
     slots: Slots<()>,
-    /// Entries that found no room in the submission queue, oldest first.
+    /// Entries that did not fit into the submission queue, oldest first.
     waiting: VecDeque<squeue::Entry>,
-    /// Receives into provided buffers that were started since the last submission: they go last, because nobody waits for them yet.
+    /// Receives into provided buffers started since the last submission. They are queued last because they are not urgent.
     receives: Vec<squeue::Entry>,
     pacing: Pacing<squeue::Entry>,
     /// A send was started since the last submission.
     has_sends: bool,
-    /// Something else was that others wait for: a write, or a wake-up.
+    /// A write or a wake-up, which others wait for, was started since the last submission.
     has_awaited: bool,
     counters: RingCounters,
 }
 
 impl Uring {
-    /// With `count` buffers of `bytes` for receives.
+    /// Creates the engine with `count` receive buffers of `bytes` each.
     pub(super) fn create(count: u16, bytes: u32) -> Result<Self, RingError> {
         let ring = setup::create()?;
         let buffers = ReceiveBuffers::register(&ring, count, bytes)?;
@@ -63,7 +63,7 @@ impl Uring {
         })
     }
 
-    /// What was started before has been moved: those that were held back go next.
+    /// Resets the pacing budget after a submission and queues the next deferred entries.
     fn begin_turn(&mut self) {
         (self.has_sends, self.has_awaited) = (false, false);
         self.pacing.begin_turn();
@@ -72,19 +72,19 @@ impl Uring {
         }
     }
 
-    /// Queues the receives that were started, behind all else.
+    /// Queues the started receives behind all other entries.
     fn queue_receives(&mut self) {
         let mut receives = mem::take(&mut self.receives);
         receives.drain(..).for_each(|entry| self.push(entry));
-        // Its memory serves the next turn.
+        // Reuse the allocation in the next iteration.
         self.receives = receives;
     }
 
-    /// Queues `entry`, behind those that found no room before it.
+    /// Queues `entry` behind any earlier entries that did not fit into the submission queue.
     fn push(&mut self, entry: squeue::Entry) {
         if self.waiting.is_empty() && self.ring.submission().is_full() {
             self.counters.enters += 1;
-            // What fails here fails again in the submission at the end of the turn, which reports it.
+            // A failure here recurs in the submission at the end of the iteration, which reports it.
             let _ = self.ring.submit();
         }
         self.waiting.push_back(entry);
@@ -94,9 +94,8 @@ impl Uring {
     fn queue_waiting(&mut self) {
         let mut submission = self.ring.submission();
         while let Some(entry) = self.waiting.front() {
-            // SAFETY: the entry either touches no memory (cancellation, wake-up) or was made by `start` from an
-            // operation in `slots`. That operation owns the memory and stays until `finish`, which only its completion
-            // leads to, or for good.
+            // SAFETY: the entry either touches no memory (cancellation, wake-up) or was built by `start` from an operation in `slots`. That
+            // operation owns the memory and is kept until `finish`, which only its completion triggers, or is leaked.
             if unsafe { submission.push(entry) }.is_err() {
                 break;
             }
@@ -139,7 +138,7 @@ impl Engine for Uring {
     }
 
     fn cancel(&mut self, id: OperationId) {
-        // Only what the kernel has can be cancelled there.
+        // The kernel can cancel only operations that were submitted, so queue the target first.
         self.queue_receives();
         if let Some(entry) = self.pacing.take(id) {
             self.push(entry);
@@ -203,7 +202,7 @@ impl Engine for Uring {
         if !self.has_sends && !self.has_awaited && !self.ring.submission().taskrun() {
             return Ok(false);
         }
-        // Receives go with the next submission: nobody waits for them yet.
+        // Receives are not urgent and wait for the next submission.
         self.queue_waiting();
         self.counters.enters += 1;
         let outcome = tolerate(self.ring.submit());
@@ -240,18 +239,18 @@ impl Drop for Uring {
         if self.slots.under_way() > 0 {
             mem::forget(mem::replace(&mut self.slots, Slots::empty()));
         } else {
-            // SAFETY: dropped once, here; nothing under way can pick a buffer.
+            // SAFETY: dropped only once, here, and no operation that could pick a buffer is in flight.
             unsafe { ManuallyDrop::drop(&mut self.buffers) };
         }
     }
 }
 
-/// Completes visibly only on failure.
+/// Makes `entry` produce a completion only on failure.
 fn quiet(entry: squeue::Entry, failed: Token) -> squeue::Entry {
     entry.flags(squeue::Flags::SKIP_SUCCESS).user_data(failed.encode())
 }
 
-/// What an enter may end with besides success: time ran out, a signal came, or completions must be taken first.
+/// Ignores the benign errors of `io_uring_enter`: a timeout, a signal, or completions that must be reaped first.
 fn tolerate(entered: io::Result<usize>) -> Result<(), RingError> {
     match entered {
         Ok(_) => Ok(()),

@@ -1,4 +1,4 @@
-//! Making a ring, and saying precisely why it cannot be made.
+//! Creates an io_uring instance, and diagnoses why one cannot be created.
 
 use std::{fs, io};
 
@@ -6,20 +6,20 @@ use io_uring::{IoUring, Probe, opcode};
 
 use crate::ring::error::RingError;
 
-/// Entries between two submissions; when they are used up, the ring submits without waiting.
+/// Size of the submission queue. When it is full, its entries are submitted early.
 const SUBMISSION_ENTRIES: u32 = 512;
-/// Completions kept before the kernel has to put more aside in memory of its own.
+/// Size of the completion queue. The kernel keeps any overflow in its own memory.
 const COMPLETION_ENTRIES: u32 = 4096;
-/// Switches io_uring off for some or all (Linux 6.6, `Documentation/admin-guide/sysctl/kernel.rst`).
+/// The sysctl that disables io_uring for some or all users (Linux 6.6, `Documentation/admin-guide/sysctl/kernel.rst`).
 const DISABLED_SETTING: &str = "/proc/sys/kernel/io_uring_disabled";
-/// Says whether a seccomp filter judges what this process calls (proc(5)).
+/// Shows whether a seccomp filter applies to this process (proc(5)).
 const STATUS: &str = "/proc/self/status";
 const IS_FILTERED: &str = "Seccomp:\t2";
 
-/// An operation by its code and its name, and the first Linux version that has it.
+/// An operation's opcode, its name and the first Linux version that has it.
 type Needed = (u8, &'static str, &'static str);
 
-/// What the loop does.
+/// The operations that the event loop uses.
 const NEEDED: &[Needed] = &[
     (opcode::Accept::CODE, "IORING_OP_ACCEPT", "5.5"),
     (opcode::AsyncCancel::CODE, "IORING_OP_ASYNC_CANCEL", "5.5"),
@@ -41,7 +41,7 @@ const NEEDED: &[Needed] = &[
     (opcode::Write::CODE, "IORING_OP_WRITE", "5.6"),
 ];
 
-/// What the executor beside the loop insists on, whether we use it or not (`GLOMMIO_URING_OPS`).
+/// The operations that the background executor requires, whether we use them or not (`GLOMMIO_URING_OPS`).
 const NEEDED_BESIDE: &[Needed] = &[
     (opcode::Nop::CODE, "IORING_OP_NOP", "5.1"),
     (opcode::Readv::CODE, "IORING_OP_READV", "5.1"),
@@ -68,14 +68,14 @@ const NEEDED_BESIDE: &[Needed] = &[
     (opcode::Recv::CODE, "IORING_OP_RECV", "5.6"),
 ];
 
-/// A ring for the calling thread alone: only this thread may submit to it and only its own waits run completions.
+/// Creates a ring for the calling thread. Only this thread may submit to it, and completions run only when this thread waits.
 pub(super) fn create() -> Result<IoUring, RingError> {
     let ring = IoUring::builder()
         .setup_single_issuer()
         .setup_defer_taskrun()
-        // Tells a spinning loop, without a system call, that completions wait to be run.
+        // Lets a spinning event loop see pending completions without a system call.
         .setup_taskrun_flag()
-        // One bad request must not hold back the others of the same turn.
+        // One bad request must not hold back the others in the same submission.
         .setup_submit_all()
         .setup_cqsize(COMPLETION_ENTRIES)
         .build(SUBMISSION_ENTRIES)
@@ -85,25 +85,25 @@ pub(super) fn create() -> Result<IoUring, RingError> {
     Ok(ring)
 }
 
-/// Whether a shard's ring can be had here: to be asked before anything else is begun.
+/// Checks that every shard can create a ring. Call this before starting anything else.
 ///
 /// # Errors
-/// What is in the way.
+/// Returns the reason why io_uring is unusable.
 pub fn check_io_uring(shards: u16) -> Result<(), RingError> {
-    // All at once: there may be memory for a few of them alone.
+    // Create all rings at once: there may be memory for only some of them.
     let rings = (0..shards.max(1)).map(|_| create()).collect::<Result<Vec<_>, _>>()?;
-    // A filter may let a ring be made and refuse its use.
+    // A filter may allow creating a ring but not using it.
     rings[0].submit().map(drop).map_err(|error| use_error("io_uring_enter", &error, &Guards::look()))
 }
 
-/// Whether the executor beside the loop would find what it needs. It has to be asked: where an operation is missing it ends
-/// the process, and where it gets no ring it panics, and does so for ever after.
+/// Checks that the background executor's requirements are met. This must come first: the executor exits the process if an operation is
+/// missing, and if it cannot create a ring it panics, then and on every later attempt.
 pub(crate) fn check_beside() -> Result<(), RingError> {
     let ring = IoUring::new(2).map_err(|error| setup_error(&error, &Guards::look()))?;
     check_operations(&ring, NEEDED_BESIDE)
 }
 
-/// What may forbid io_uring where the kernel has it.
+/// System restrictions that may forbid io_uring on a kernel that has it.
 #[derive(Clone, Copy, Debug, Default)]
 struct Guards {
     /// 0 where the setting does not exist.
@@ -122,24 +122,24 @@ impl Guards {
     }
 }
 
-/// What a failed `io_uring_setup` means.
+/// Diagnoses a failed `io_uring_setup`.
 fn setup_error(error: &io::Error, guards: &Guards) -> RingError {
     match error.raw_os_error() {
         Some(libc::EPERM | libc::EACCES) if guards.disabled_level > 0 => {
             RingError::Disabled { level: guards.disabled_level }
         }
-        // Filters answer with either: a program then believes that the kernel is an old one.
+        // A filter may return any of these; ENOSYS makes programs assume an old kernel.
         Some(libc::ENOSYS | libc::EPERM | libc::EACCES) if guards.is_filtered => RingError::Filtered,
         Some(libc::ENOSYS) => RingError::Missing,
         Some(libc::EPERM | libc::EACCES) => RingError::Forbidden,
         Some(libc::ENOMEM) => RingError::MemoryLimit,
-        // All arguments are valid where the flags are known.
+        // The arguments are valid on any kernel that knows the flags.
         Some(libc::EINVAL) => RingError::Unsupported { feature: "IORING_SETUP_DEFER_TASKRUN", linux: "6.1" },
         _ => RingError::call("io_uring_setup", error),
     }
 }
 
-/// What it means that the ring is there and a call on it fails that never should.
+/// Diagnoses an unexpected failure of a call on an existing ring.
 fn use_error(name: &'static str, error: &io::Error, guards: &Guards) -> RingError {
     match error.raw_os_error() {
         Some(libc::ENOSYS | libc::EPERM | libc::EACCES) if guards.is_filtered => RingError::Filtered,

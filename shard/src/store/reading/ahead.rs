@@ -1,4 +1,4 @@
-//! Read-ahead: where fetches ended, what was read behind that place already, and what is being read behind it now.
+//! Read-ahead: tracks where fetches ended, and the data after that point that has been or is being read.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -11,14 +11,14 @@ use super::recency::Recency;
 use super::request::{JobId, ReadRequest, SegmentId};
 use super::window::{Span, Window};
 
-/// What keeping a stream counts beside its bytes, so that their number is bounded too.
+/// Fixed memory charge per stream, which also bounds the number of streams.
 const STREAM_BYTES: usize = 512;
 
-/// A stream; never used again.
+/// Identifies a stream. Never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct StreamId(u64);
 
-/// Streams by the place where their next fetch is expected.
+/// Read-ahead streams, indexed by the position at which their next fetch is expected.
 #[derive(Debug)]
 pub(super) struct Streams {
     bytes_max: usize,
@@ -29,19 +29,19 @@ pub(super) struct Streams {
     recency: Recency<StreamId>,
 }
 
-/// One reader's way through a segment.
+/// One sequential reader's progress through a segment.
 #[derive(Debug)]
 pub(super) struct Stream {
     segment: SegmentId,
     extent: SegmentExtent,
     truncations: u64,
-    /// What lies behind the fetch before.
+    /// The data that follows the previous fetch.
     pub(super) window: Window,
-    /// What is being read behind the window.
+    /// The span after the window that is being read.
     reading: Option<Span>,
-    /// Whether a piece arrived since the fetch before: the window is as long as pieces are.
+    /// Whether a chunk has arrived since the previous fetch, so that the window is at its full size.
     is_filled: bool,
-    /// Fetches that wait for what is being read, all from the same offset.
+    /// Fetches that wait for the in-flight read, all from the same offset.
     pub(super) waiting: Vec<JobId>,
 }
 
@@ -57,12 +57,12 @@ impl Streams {
         }
     }
 
-    /// Memory held, in bytes: what was read ahead and what is being read.
+    /// Returns the memory held by completed and in-flight read-ahead, in bytes.
     pub(super) const fn held_bytes(&self) -> usize {
         self.bytes
     }
 
-    /// The stream that a fetch from `offset` continues.
+    /// Returns the stream that a fetch from `offset` continues.
     pub(super) fn find(&mut self, request: &ReadRequest, offset: Offset) -> Option<StreamId> {
         let id = *self.places.get(&(request.segment(), offset))?;
         let stream = &self.streams[&id];
@@ -79,14 +79,14 @@ impl Streams {
         self.streams.get(&id)
     }
 
-    /// Lets a fetch wait for what is being read.
+    /// Makes a fetch wait for the stream's in-flight read.
     pub(super) fn join(&mut self, id: StreamId, job: JobId) {
         let stream = self.streams.get_mut(&id).expect("only a stream that was found is joined");
         assert!(stream.reading.is_some(), "nothing would end the wait");
         stream.waiting.push(job);
     }
 
-    /// A fetch ended where `window` begins: the stream goes on from there. None if it is not worth being kept.
+    /// Creates a stream for a fetch that ended where `window` begins. Returns `None` if the stream cannot be kept.
     pub(super) fn insert(&mut self, request: &ReadRequest, mut window: Window) -> Option<StreamId> {
         let place = (request.segment(), window.expected());
         if let Some(&there) = self.places.get(&place) {
@@ -123,7 +123,7 @@ impl Streams {
         Some(id)
     }
 
-    /// A fetch was served from the stream's window, which begins at `window` now. None if another stream is there already.
+    /// Advances a stream to `window` after serving a fetch from it. Drops it and returns `None` if another stream is already there.
     pub(super) fn advance(&mut self, id: StreamId, window: Window) -> Option<StreamId> {
         let stream = self.streams.get_mut(&id).expect("a stream stays while it is fetched from");
         assert!(stream.waiting.is_empty(), "a stream does not move away from who waits for it");
@@ -143,7 +143,7 @@ impl Streams {
         Some(id)
     }
 
-    /// Begins to read behind the window if less than half a piece is left of it, and if there is memory for that.
+    /// Starts reading past the window if less than half a chunk of it is left and there is enough memory.
     pub(super) fn read_ahead(&mut self, id: StreamId, read_bytes: usize) -> Option<(SegmentId, Span)> {
         let stream = &self.streams[&id];
         let left_bytes = stream.window.bytes().len();
@@ -160,7 +160,7 @@ impl Streams {
         Some((stream.segment, span))
     }
 
-    /// What was being read is there. False if nobody knows of the stream any more.
+    /// Adds the result of the in-flight read to the window. Returns false if the stream no longer exists.
     pub(super) fn filled(&mut self, id: StreamId, read: Bytes) -> bool {
         let Some(stream) = self.streams.get_mut(&id) else { return false };
         self.bytes -= stream.charge();
@@ -171,7 +171,7 @@ impl Streams {
         true
     }
 
-    /// Takes a stream out, with all who wait for it.
+    /// Removes and returns a stream, with its waiting fetches.
     pub(super) fn remove(&mut self, id: StreamId) -> Option<Stream> {
         let stream = self.streams.remove(&id)?;
         self.bytes -= stream.charge();
@@ -180,7 +180,7 @@ impl Streams {
         Some(stream)
     }
 
-    /// Drops the streams through these segments.
+    /// Drops the streams of these segments.
     pub(super) fn forget(&mut self, segments: &RangeInclusive<SegmentId>) {
         let places = (*segments.start(), Offset::ZERO)..=(*segments.end(), Offset(i64::MAX));
         let gone: Vec<_> = self.places.range(places).map(|(_, &id)| id).collect();
@@ -189,7 +189,7 @@ impl Streams {
         }
     }
 
-    /// Drops what was used longest ago until `bytes` more may be held. False if too much of the rest is in use.
+    /// Evicts the least recently used streams until `bytes` more fit. Returns false if too many are in use.
     fn make_room(&mut self, bytes: usize, except: Option<StreamId>) -> bool {
         while self.bytes + bytes > self.bytes_max {
             let is_free = |id: &StreamId| Some(*id) != except && !self.streams[id].is_reading();
@@ -201,14 +201,14 @@ impl Streams {
 }
 
 impl Stream {
-    /// Whether a fetch of up to `bytes` can be served from the window, if a whole batch is there.
+    /// Returns whether a fetch of up to `bytes` can be served from the window, provided that it holds a whole batch.
     pub(super) fn has_enough(&self, bytes: usize) -> bool {
         let is_enough =
             self.is_filled || self.window.bytes().len() >= bytes || self.window.is_last(&self.extent);
         is_enough && self.waiting.is_empty()
     }
 
-    /// Whether a piece is on its way. Only then may somebody wait for it.
+    /// Returns whether a read is in flight. Only then may a fetch wait for the stream.
     pub(super) const fn is_reading(&self) -> bool {
         self.reading.is_some()
     }
@@ -219,7 +219,7 @@ impl Stream {
             && self.truncations == request.truncations
     }
 
-    /// What it counts, in bytes.
+    /// Returns the stream's memory charge, in bytes.
     fn charge(&self) -> usize {
         STREAM_BYTES + self.window.buffer_bytes() + self.reading.map_or(0, |span| span.length as usize)
     }

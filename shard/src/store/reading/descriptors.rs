@@ -1,4 +1,4 @@
-//! The segment files that are open for reading: few, shared by all reads, closed when others are wanted more.
+//! A small LRU cache of segment files that are open for reading, shared by all reads.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -12,10 +12,10 @@ use super::request::SegmentId;
 use super::token::{ReadToken, token};
 use crate::effect::{Effect, Effects, FileId, FileOperation, OpenMode};
 
-/// Files of reading have this bit in their [`FileId`], and their number below it.
+/// Segment files open for reading have this bit set in their [`FileId`], with their number in the lower bits.
 const FILE_ID_BIT: u32 = 1 << 30;
 
-/// One of the open files; reused once it is closed.
+/// Identifies an open file. Reused once the file is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::store) struct FileNumber(pub(super) u32);
 
@@ -25,12 +25,12 @@ impl FileNumber {
     }
 }
 
-/// Open files by the segment that they belong to.
+/// The open files, indexed by segment.
 #[derive(Debug)]
 pub(super) struct Descriptors {
     files_max: usize,
     files: BTreeMap<FileNumber, Descriptor>,
-    /// Those that may be used for further reads.
+    /// The files that new reads may use.
     current: BTreeMap<SegmentId, FileNumber>,
     recency: Recency<FileNumber>,
 }
@@ -39,44 +39,44 @@ pub(super) struct Descriptors {
 struct Descriptor {
     segment: SegmentId,
     state: State,
-    /// Its segment was forgotten: it goes as soon as no read uses it.
+    /// The segment was forgotten, so the file is closed as soon as no read uses it.
     is_forgotten: bool,
-    /// Where its segment's batches lie, if it is shared and a read has found that out.
+    /// For a linked file, the location of the segment's batches, once a read has determined it.
     part: Option<Arc<Part>>,
 }
 
 #[derive(Debug)]
 enum State {
     Opening {
-        /// Pieces to be read from it.
+        /// Chunks waiting to be read from the file.
         waiting: Vec<PieceId>,
     },
-    /// No descriptor was left: it is opened when another file has been closed.
+    /// No descriptor was available. The file is opened after another one has been closed.
     Starved {
-        /// Pieces to be read from it.
+        /// Chunks waiting to be read from the file.
         waiting: Vec<PieceId>,
     },
     Open {
-        /// Pieces being read from it.
+        /// Number of chunks being read from the file.
         reads: usize,
     },
     Closing,
 }
 
-/// Whether a piece can be read at once.
+/// Whether a chunk can be read immediately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Acquired {
-    /// From this file, until it is released.
+    /// The file is open and stays so until it is released.
     Open(FileNumber),
-    /// When the file has been opened.
+    /// The chunk must wait until the file has been opened.
     Opening,
 }
 
-/// What becomes of pieces when their file was opened, or was not.
+/// The chunks that waited for a file, and the outcome of opening it.
 #[derive(Debug)]
 pub(super) struct Opened {
     pub(super) waiting: Vec<PieceId>,
-    /// Whether they can be read now. Otherwise the file failed to open, or its segment is forgotten.
+    /// Whether the chunks can be read now. If not, the open failed or the segment was forgotten.
     pub(super) is_usable: bool,
 }
 
@@ -85,10 +85,10 @@ impl Descriptors {
         Self { files_max, files: BTreeMap::new(), current: BTreeMap::new(), recency: Recency::new() }
     }
 
-    /// A file for one piece of `segment`. Each piece acquires once and, if its file came to be open, releases once.
+    /// Acquires the file for one chunk of `segment`. Each chunk acquires once and, if the file was opened, releases once.
     ///
     /// # Panics
-    /// When every file is in use: fewer pieces are under way than files may be open.
+    /// Panics if every file is in use. Fewer chunks must be in flight than files may be open.
     pub(super) fn acquire<M>(
         &mut self,
         segment: SegmentId,
@@ -119,22 +119,22 @@ impl Descriptors {
         Acquired::Opening
     }
 
-    /// Keeps no more than so many files open from now on.
+    /// Sets the maximum number of open files.
     pub(super) const fn set_files_max(&mut self, files_max: usize) {
         self.files_max = files_max;
     }
 
-    /// Where the segment's batches lie in a file that it shares, if that is known.
+    /// Returns the location of the segment's batches in a linked file, if known.
     pub(super) fn part(&self, number: FileNumber) -> Option<Arc<Part>> {
         self.files[&number].part.clone()
     }
 
-    /// A read has found that out, or has not.
+    /// Caches the location of the segment's batches, if a read has determined it.
     pub(super) fn set_part(&mut self, number: FileNumber, part: Option<Arc<Part>>) {
         self.file(number).part = part;
     }
 
-    /// A piece has been read from its file.
+    /// Releases the file after a chunk has been read from it.
     pub(super) fn release<M>(&mut self, number: FileNumber, effects: &mut Effects<M>) {
         let file = self.file(number);
         let State::Open { reads } = &mut file.state else { unreachable!("a file is open while it is read") };
@@ -145,8 +145,8 @@ impl Descriptors {
         self.feed_starved(effects);
     }
 
-    /// No descriptor was left for this file: it is opened anew once another one has been closed, and an idle one is. False
-    /// where that would come to nothing, because no other is open; then it could not be opened.
+    /// Handles an open that found no free descriptor: closes an idle file and retries after the next close. Returns false if no other file
+    /// is open, in which case the open has failed.
     pub(super) fn put_off<M>(&mut self, number: FileNumber, effects: &mut Effects<M>) -> bool {
         let is_held = |file: &Descriptor| matches!(file.state, State::Open { .. } | State::Closing);
         if !self.files.values().any(is_held) {
@@ -159,14 +159,14 @@ impl Descriptors {
         true
     }
 
-    /// Closes the file that was used longest ago, if one is not being read: somebody else needs its descriptor.
+    /// Closes the least recently used idle file, if any, to free its descriptor.
     pub(super) fn spare_one<M>(&mut self, effects: &mut Effects<M>) {
         if let Some(idle) = self.oldest_idle() {
             self.close(idle, effects);
         }
     }
 
-    /// The file was opened, or could not be.
+    /// Handles the result of opening a file.
     pub(super) fn opened<M>(
         &mut self,
         number: FileNumber,
@@ -188,13 +188,13 @@ impl Descriptors {
         Opened { waiting, is_usable }
     }
 
-    /// The file was closed; its number is free, and its descriptor.
+    /// Handles that a file was closed, which frees its number and its descriptor.
     pub(super) fn closed<M>(&mut self, number: FileNumber, effects: &mut Effects<M>) {
         self.files.remove(&number);
         self.open_starved(effects);
     }
 
-    /// Files of these segments are used for no further read, and closed as soon as no read uses them.
+    /// Stops new reads from using the files of these segments, and closes them as soon as they are idle.
     pub(super) fn forget<M>(&mut self, segments: &RangeInclusive<SegmentId>, effects: &mut Effects<M>) {
         let numbers: Vec<_> = self.current.range(segments.clone()).map(|(_, &number)| number).collect();
         for number in numbers {
@@ -226,7 +226,7 @@ impl Descriptors {
         files.find(|(_, file)| matches!(file.state, State::Starved { .. })).map(|(&number, _)| number)
     }
 
-    /// Gives up an idle file where another one waits for a descriptor, and none is on its way.
+    /// Closes an idle file if another one waits for a descriptor and no close is in flight.
     fn feed_starved<M>(&mut self, effects: &mut Effects<M>) {
         let is_closing = |file: &Descriptor| matches!(file.state, State::Closing);
         if self.starved().is_some() && !self.files.values().any(is_closing) {
@@ -234,7 +234,7 @@ impl Descriptors {
         }
     }
 
-    /// Asks again for the file that has no descriptor, if there is one.
+    /// Retries opening a file that waits for a descriptor, if any.
     fn open_starved<M>(&mut self, effects: &mut Effects<M>) {
         let Some(number) = self.starved() else { return };
         let file = self.file(number);
@@ -252,7 +252,7 @@ impl Descriptors {
         effects.push(Effect::File { token: token(ReadToken::Close(number)), operation: close });
     }
 
-    /// Lets no further read use the file.
+    /// Stops new reads from using the file.
     fn retire(&mut self, number: FileNumber) {
         let segment = self.file(number).segment;
         if self.current.get(&segment) == Some(&number) {

@@ -1,4 +1,4 @@
-//! Index files, each read once, before the first scan of a segment that nothing is known of.
+//! Loads index files, each once, before the first scan of a segment with no cached index.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -13,12 +13,12 @@ use super::token::{ReadToken, token};
 use crate::effect::{Effect, Effects, FileId, FileOperation, OpenMode};
 use crate::event::{FileError, FileOutcome};
 
-/// Index files have these bits in their [`FileId`], and their number below them; segments never have as many files open.
+/// Index files have these bits set in their [`FileId`], with their number in the lower bits. Segment file numbers never reach this range.
 const FILE_ID_BITS: u32 = 3 << 29;
-/// Index files read at a time; further ones wait.
+/// Maximum number of index files loaded concurrently. Further loads are queued.
 const LOADS_MAX: usize = 4;
 
-/// One of the loads under way; reused.
+/// Identifies an in-flight load. Reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::store) struct LoadNumber(pub(super) u32);
 
@@ -27,7 +27,7 @@ pub(in crate::store) struct LoadNumber(pub(super) u32);
 pub(super) struct IndexFiles {
     queue: VecDeque<SegmentId>,
     under_way: BTreeMap<LoadNumber, Load>,
-    /// By segment: its extent as the first of them has it, and who waits.
+    /// For each segment, its extent according to the first waiting read, and the waiting reads.
     waiting: BTreeMap<SegmentId, (SegmentExtent, Vec<(JobId, ReadRequest)>)>,
 }
 
@@ -36,7 +36,7 @@ struct Load {
     segment: SegmentId,
     step: Step,
     read: Bytes,
-    /// The segment was forgotten meanwhile: what is read may be of another one of that name.
+    /// The segment was forgotten during the load, so the data may belong to another segment of the same name.
     is_void: bool,
 }
 
@@ -47,29 +47,29 @@ enum Step {
     Closing,
 }
 
-/// An index file was read, or there is none that can be relied on.
+/// The result of loading an index file, which may be missing or unreliable.
 #[derive(Debug)]
 pub(super) struct Loaded {
     pub(super) segment: SegmentId,
     pub(super) index: Option<Index>,
-    /// Whether it knows the times of the records.
+    /// Whether the index has the record timestamps.
     pub(super) has_times: bool,
-    /// Whether it was looked at: without a descriptor nothing is known of it.
+    /// Whether the file was actually checked. False if no descriptor was available.
     pub(super) was_found_out: bool,
-    /// The reads that waited for it.
+    /// The reads that waited for the index.
     pub(super) waiting: Vec<(JobId, ReadRequest)>,
 }
 
 impl IndexFiles {
-    /// The most memory that loads ever fill, in bytes.
+    /// Upper bound of the memory used by loads, in bytes.
     pub(super) const HELD_BYTES_MAX: usize = LOADS_MAX * INDEX_FILE_BYTES_MAX;
 
-    /// Memory that loads under way will fill, in bytes.
+    /// Returns the memory that in-flight loads will fill, in bytes.
     pub(super) fn held_bytes(&self) -> usize {
         self.under_way.len() * INDEX_FILE_BYTES_MAX
     }
 
-    /// Lets a read wait for the index of its segment.
+    /// Makes a read wait for the index of its segment.
     pub(super) fn await_index(&mut self, id: JobId, request: ReadRequest) {
         let segment = request.segment();
         let (_, waiting) = self.waiting.entry(segment).or_insert_with(|| {
@@ -79,7 +79,7 @@ impl IndexFiles {
         waiting.push((id, request));
     }
 
-    /// A step of a load ended.
+    /// Handles the result of a step of a load. Returns the outcome once the load is finished.
     pub(super) fn handle<M>(
         &mut self,
         number: LoadNumber,
@@ -117,7 +117,7 @@ impl IndexFiles {
         Some(Loaded { segment, index, has_times, was_found_out, waiting })
     }
 
-    /// Takes out the reads that wait for these segments: their index files may be of something else by now.
+    /// Removes and returns the reads that wait for these segments, whose index files may now describe other data.
     pub(super) fn forget(&mut self, segments: &RangeInclusive<SegmentId>) -> Vec<ReadRequest> {
         self.queue.retain(|segment| !segments.contains(segment));
         for load in self.under_way.values_mut() {
@@ -129,10 +129,10 @@ impl IndexFiles {
         waiting.flat_map(|(_, waiting)| waiting.into_iter().map(|(_, request)| request)).collect()
     }
 
-    /// Begins the loads that there is room for.
+    /// Starts queued loads up to the concurrency limit.
     pub(super) fn start_queued<M>(&mut self, effects: &mut Effects<M>) {
         while self.under_way.len() < LOADS_MAX {
-            // One of a segment at a time: a void one may still be under way.
+            // One load per segment at a time: a void one may still be in flight.
             let is_free = |segment: &SegmentId| self.under_way.values().all(|load| load.segment != *segment);
             let Some(place) = self.queue.iter().position(is_free) else { return };
             let Some(segment) = self.queue.remove(place) else { return };
@@ -147,7 +147,7 @@ impl IndexFiles {
     }
 }
 
-/// The index in a file, if it is one of this segment. Cut since, the segment has fewer batches than its index knows.
+/// Decodes an index file if it matches this segment. A segment truncated since has fewer batches than its index.
 fn decode(read: &[u8], extent: &SegmentExtent) -> Option<Index> {
     let (index, footer) = Index::decode(read).ok()?;
     (footer.segment_bytes <= extent.bytes && footer.end >= extent.end).then_some(index)

@@ -1,6 +1,6 @@
-//! What is known of where batches lie in segments: from settle jobs, and from every scan that went by.
+//! Caches the positions of batches in segments, as learned from flush jobs and from scans.
 //!
-//! Nothing here is ever needed: a scan of a segment that nothing is known of begins at its start.
+//! The cache is only an optimization: without it, a scan begins at the start of the segment.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -12,7 +12,7 @@ use ringmain_wire::ids::{Offset, TimestampMs};
 use super::recency::Recency;
 use super::request::SegmentId;
 
-/// Indexes of the segments used last.
+/// The indexes of the most recently used segments.
 #[derive(Debug)]
 pub(super) struct Indexes {
     entries_max: usize,
@@ -21,18 +21,18 @@ pub(super) struct Indexes {
     recency: Recency<SegmentId>,
 }
 
-/// What is known of one segment.
+/// The cached index data of one segment.
 #[derive(Debug, Default)]
 pub(super) struct Known {
-    /// What a settle job left, or the index file: all of the segment, or what is behind the place where the job began.
+    /// The index from a flush job or the index file. It covers the whole segment, or the part from where the job began.
     learned: Index,
-    /// Its index file was looked for.
+    /// Whether loading the index file has been attempted.
     was_looked_for: bool,
-    /// What scans saw of the segment from its start, as far as `learned` leaves that open.
+    /// The index that scans built from the segment's start, for the part that `learned` does not cover.
     scanned: IndexBuilder,
     /// Bytes of the segment that `scanned` covers.
     scanned_bytes: u64,
-    /// The offset behind these.
+    /// The offset at the end of those bytes.
     scanned_end: Offset,
 }
 
@@ -41,20 +41,20 @@ impl Indexes {
         Self { entries_max, entries: 0, known: BTreeMap::new(), recency: Recency::new() }
     }
 
-    /// A settle job knows where batches of the segment lie.
+    /// Caches the index that a flush job has built.
     pub(super) fn learn(&mut self, segment: SegmentId, learned: Index) {
         let known = self.take(segment);
         self.put(segment, Known { learned, ..known });
     }
 
-    /// The index file of the segment was read, or there is none that can be relied on.
+    /// Records the result of loading the segment's index file. `found` is `None` if there is no reliable one.
     pub(super) fn handle_looked_for(&mut self, segment: SegmentId, found: Option<Index>) {
         let known = self.take(segment);
         let learned = found.unwrap_or_else(|| known.learned.clone());
         self.put(segment, Known { learned, was_looked_for: true, ..known });
     }
 
-    /// An index file of the segment was written: it tells more than scans did, to the next read that wants it.
+    /// Handles a newly written index file. Drops the scan results, so that the next read loads the more complete file.
     pub(super) fn handle_written(&mut self, segment: SegmentId) {
         let Known { learned, .. } = self.take(segment);
         if !learned.entries().is_empty() && learned.knows_times() {
@@ -62,7 +62,7 @@ impl Indexes {
         }
     }
 
-    /// Takes out what is known, to be used and extended and [put](Self::put) back.
+    /// Removes and returns a segment's entry, to be used, extended and [put](Self::put) back.
     pub(super) fn take(&mut self, segment: SegmentId) -> Known {
         self.recency.remove(segment);
         let known = self.known.remove(&segment);
@@ -70,7 +70,7 @@ impl Indexes {
         known.unwrap_or_default()
     }
 
-    /// Keeps what is known of a segment, before all others; what was used longest ago goes when there is too much.
+    /// Stores a segment's entry as the most recently used, and evicts the least recently used ones if over the limit.
     pub(super) fn put(&mut self, segment: SegmentId, known: Known) {
         self.entries += known.charge();
         self.known.insert(segment, known);
@@ -82,7 +82,7 @@ impl Indexes {
         }
     }
 
-    /// Forgets segments whose files are removed or cut.
+    /// Forgets segments whose files are removed or truncated.
     pub(super) fn forget(&mut self, segments: &RangeInclusive<SegmentId>) {
         let gone: Vec<_> = self.known.range(segments.clone()).map(|(&segment, _)| segment).collect();
         for segment in gone {
@@ -90,43 +90,42 @@ impl Indexes {
         }
     }
 
-    /// Entries kept of all segments.
+    /// Returns the number of cached entries over all segments.
     pub(super) const fn entries(&self) -> usize {
         self.entries
     }
 }
 
 impl Known {
-    /// Whether an index file would tell more than all of this.
+    /// Returns whether the index file is worth loading, because nothing is cached yet.
     pub(super) fn is_worth_looking_for(&self) -> bool {
         !self.was_looked_for && self.learned.entries().is_empty() && self.scanned_bytes == 0
     }
 
-    /// Whether its index file may know a way past damage that a scan has met.
+    /// Returns whether the index file, not yet loaded, may lead past damage that a scan has found.
     pub(super) fn may_lead_past_damage(&self) -> bool {
         !self.was_looked_for
     }
 
-    /// The last batch known that does not begin behind `offset`: where to start reading to come there. `None` is the
-    /// segment's start.
+    /// Returns the last known batch that begins at or before `offset`, from which to scan. `None` means the segment's start.
     pub(super) fn entry_for(&self, offset: Offset) -> Option<IndexEntry> {
         self.last_entry(|index| index.position_for(offset))
     }
 
-    /// The last batch known before which all timestamps are below `timestamp`: where to start reading to come to the
-    /// first that is not. `None` is the segment's start.
+    /// Returns the last known batch before which all timestamps are below `timestamp`, from which to scan. `None` means the segment's
+    /// start.
     pub(super) fn entry_for_timestamp(&self, timestamp: TimestampMs) -> Option<IndexEntry> {
         self.last_entry(|index| index.position_for_timestamp(timestamp))
     }
 
-    /// Whether it tells anything new that this batch is at `position`.
+    /// Returns whether the batch at `position` would extend the cached index.
     pub(super) fn lacks(&self, header: &BatchHeader, position: u64) -> bool {
         let is_next = position == self.scanned_bytes && header.base_offset >= self.scanned_end;
         let first_learned = self.learned.entries().first();
         is_next && first_learned.is_none_or(|entry| entry.position > position)
     }
 
-    /// A scan proved the batch at `position`; its header has the newest time of its records.
+    /// Records a batch that a scan verified at `position`. `header` must have the newest timestamp of its records.
     pub(super) fn note(&mut self, header: &BatchHeader, position: u64) {
         if self.lacks(header, position) {
             self.scanned.append(header, position);
@@ -135,7 +134,7 @@ impl Known {
         }
     }
 
-    /// The entry at the greatest position that one of the indexes gives.
+    /// Returns the entry with the greatest position that either index yields.
     fn last_entry(&self, position_in: impl Fn(&Index) -> u64) -> Option<IndexEntry> {
         let entries = [&self.learned, self.scanned.index()].into_iter().filter_map(|index| {
             let (entries, position) = (index.entries(), position_in(index));
@@ -144,7 +143,7 @@ impl Known {
         entries.max_by_key(|entry| entry.position)
     }
 
-    /// Its share of all entries. That it is kept at all counts as one.
+    /// Returns how many entries this counts against the limit, including one for the segment itself.
     fn charge(&self) -> usize {
         1 + self.learned.entries().len() + self.scanned.index().entries().len()
     }

@@ -1,4 +1,4 @@
-//! One read: looks through what has been read of its segment until it has found what it is for, or needs more.
+//! A single segment read, which scans the buffered data until it finds its target or needs more.
 
 use bytes::Bytes;
 use ringmain_wal::segment::{Scan, ScanEnd, ScannedBatch, SegmentDamage};
@@ -11,73 +11,73 @@ use super::request::{Purpose, ReadError, ReadRequest, ReadResult, ReadingConfig}
 use super::window::{Span, Window};
 use crate::compaction::DECOMPRESSED_BYTES_MAX;
 
-/// Bytes that are read beside those wanted, to come to the batch wanted from the last one that is indexed.
+/// Extra bytes read to get from the last indexed batch to the wanted one.
 const SEARCH_BYTES: usize = 128 << 10;
-/// Pieces that a read gets one after the other; without an index, a scan of a segment takes a thousand.
+/// Maximum number of chunks that a read gets in a row. Without an index, a scan of a segment takes a thousand.
 const PIECES_IN_A_ROW_MAX: u32 = 4;
 
-/// A read under way.
+/// A read in progress.
 #[derive(Debug)]
 pub(super) struct Job {
     pub(super) request: ReadRequest,
     pub(super) window: Window,
-    /// The read-ahead whose window it looks through; `None` if the window is its own.
+    /// The read-ahead stream whose window the read scans, or `None` if it has its own window.
     pub(super) stream: Option<StreamId>,
-    /// Whether it continues where one before it ended.
+    /// Whether the read continues where a previous one ended.
     pub(super) is_sequential: bool,
-    /// Pieces of the file that it has asked for.
+    /// Number of chunks requested so far.
     pieces: u32,
-    /// Whether its segment's index file was looked for on its behalf.
+    /// Whether this read has already waited for the segment's index file.
     pub(super) was_index_sought: bool,
 }
 
-/// What comes next.
+/// The next step of a read.
 #[derive(Debug)]
 pub(super) enum Step {
-    /// Nothing.
+    /// The read is finished.
     Done(Result<ReadResult, ReadError>),
-    /// More of the file, until the window holds so many bytes at least.
+    /// Read more of the file, until the window holds at least `needed_bytes`.
     Read {
-        /// Bytes of the window.
+        /// The required window size.
         needed_bytes: usize,
     },
 }
 
-/// How a look through the window ended.
+/// Where a scan of the window stopped.
 #[derive(Debug)]
 enum Look {
-    /// At the batch looked for.
+    /// At the wanted batch.
     Found,
     /// At the end of the segment.
     End,
-    /// At bytes that are no batch that could stand there.
+    /// At bytes that are not a valid batch for that position.
     Damaged { position: u64, reason: SegmentDamage },
-    /// At a batch of which not enough has been read.
+    /// At a batch that has not been read completely.
     Needs { bytes: usize },
 }
 
-/// What lies behind a damaged batch.
+/// What follows a corrupt batch.
 #[derive(Debug)]
 enum Behind {
-    /// The next one, so many bytes further on.
+    /// The next batch, `bytes` further on.
     Batch { bytes: usize, offset: Offset },
-    /// It takes a window of so many bytes to tell.
+    /// Unknown until the window holds `needed_bytes`.
     Unread { needed_bytes: usize },
 }
 
-/// What a look does about a batch.
+/// What a scan does with a batch.
 #[derive(Clone, Copy, Debug)]
 enum Verdict {
-    /// The window begins behind it from now on, as all before it are passed.
+    /// Skip the batch and all before it: the window now begins after it.
     Pass,
-    /// It stays in the window.
+    /// Keep the batch in the window.
     Keep,
-    /// So does this one, and no further one is wanted.
+    /// Keep the batch and stop scanning.
     Stop,
 }
 
 impl Job {
-    /// A read that begins where `known` says that its batch is near.
+    /// Creates a read that starts at the nearest position in `known`.
     pub(super) fn new(request: ReadRequest, known: &Known) -> Self {
         let entry = match request.purpose {
             Purpose::Fetch { offset, .. } | Purpose::FindBatch { offset } => known.entry_for(offset),
@@ -91,12 +91,12 @@ impl Job {
         Self { request, window, stream: None, is_sequential: false, pieces: 0, was_index_sought: false }
     }
 
-    /// A read that goes on where one before it ended.
+    /// Creates a read that continues where a previous one ended.
     pub(super) fn continuing(request: ReadRequest, window: Window, stream: Option<StreamId>) -> Self {
         Self { request, window, stream, is_sequential: true, pieces: 0, was_index_sought: false }
     }
 
-    /// Looks through its window. What is proved on the way, `known` takes note of.
+    /// Scans the window, and records the verified batches in `known`.
     pub(super) fn step(&mut self, known: &mut Known, batch_bytes_max: usize) -> Step {
         match self.request.purpose {
             Purpose::Fetch { offset, bytes_max } => self.fetch(offset, bytes_max, known, batch_bytes_max),
@@ -124,12 +124,12 @@ impl Job {
         }
     }
 
-    /// Whether it has read as many pieces in a row as one may while others wait.
+    /// Returns whether the read has had its maximum of consecutive chunks and must yield to others.
     pub(super) const fn gives_way(&self) -> bool {
         self.pieces.is_multiple_of(PIECES_IN_A_ROW_MAX)
     }
 
-    /// The piece of the file to be read next, so that the window holds `needed_bytes` at least.
+    /// Returns the next span to read so that the window holds at least `needed_bytes`.
     pub(super) fn next_read(&mut self, needed_bytes: usize, config: &ReadingConfig) -> Span {
         self.pieces += 1;
         let bytes = match self.request.purpose {
@@ -148,12 +148,12 @@ impl Job {
                 return Verdict::Pass;
             }
             seen_bytes += range.len();
-            // Whoever passes batches without records asks next for what follows the last record.
+            // Leave out trailing empty batches: a client that skips them next asks for the offset after the last record.
             if header.records > 0 || !has_records {
                 (kept_bytes, expected) = (seen_bytes, header.next_offset());
             }
             has_records |= header.records > 0;
-            // Whether the next batch fits is asked before it is proved, which costs as much as all else.
+            // Check whether the next batch fits before verifying it, which costs as much as everything else.
             let next_bytes = BatchHeader::parse(&bytes[range.end..]).map_or(0, |next| next.length as usize);
             if seen_bytes.saturating_add(next_bytes) > bytes_max { Verdict::Stop } else { Verdict::Keep }
         });
@@ -165,8 +165,7 @@ impl Job {
         Step::Done(Ok(ReadResult::Batches(batches)))
     }
 
-    /// Shows the batches to `judge`, each with all bytes of the window, until one ends the look. Damaged ones that are not
-    /// looked for are left out.
+    /// Passes each batch, with the window's bytes, to the callback until it stops the scan. Skips corrupt batches that are not wanted.
     fn look(
         &mut self,
         known: &mut Known,
@@ -175,7 +174,7 @@ impl Job {
     ) -> Look {
         loop {
             let look = self.look_at_sound(known, batch_bytes_max, &mut judge);
-            // An index file leads past it without a scan of all that follows.
+            // Prefer the index file, which leads past the damage without scanning everything after it.
             let is_index_known = self.was_index_sought || !known.may_lead_past_damage();
             let behind = match look {
                 Look::Damaged { position, .. } if is_index_known && position == self.window.position() => {
@@ -191,8 +190,8 @@ impl Job {
         }
     }
 
-    /// What follows the damaged batch that the window begins with, if that is not looked for. Its own word for where it
-    /// ends is taken only where another batch begins there, with the offset that it would have.
+    /// Returns what follows the corrupt batch at the start of the window, unless that batch is wanted. Its length field is trusted only if
+    /// another batch with the expected offset begins there.
     fn behind_damage(&self, batch_bytes_max: usize) -> Option<Behind> {
         let (Purpose::Fetch { offset: wanted, .. } | Purpose::FindBatch { offset: wanted }) =
             self.request.purpose
@@ -214,7 +213,7 @@ impl Job {
         (next.base_offset == offset).then_some(Behind::Batch { bytes, offset })
     }
 
-    /// The same up to the first damage.
+    /// Like `look`, but stops at the first damage.
     fn look_at_sound(
         &mut self,
         known: &mut Known,
@@ -251,7 +250,7 @@ impl Job {
         look
     }
 
-    /// What the end of a scan of the window means.
+    /// Interprets the end of a scan of the window.
     fn scanned(&self, scan: &Scan<'_>, batch_bytes_max: usize) -> Look {
         let extent = &self.request.extent;
         let position = self.window.position() + scan.consumed_bytes() as u64;
@@ -286,7 +285,7 @@ impl Job {
     }
 }
 
-/// A batch that goes on behind the segment's end, where a segment ends with a batch even when it was cut.
+/// Reports a batch that extends past the segment's end as corrupt. Even a truncated segment ends at a batch boundary.
 fn misplaced(header: &BatchHeader, position: u64) -> Look {
     let error = BatchError::OffsetRange {
         base_offset: header.base_offset.get(),
@@ -301,7 +300,7 @@ fn find_time(
     log_start: Offset,
     decompressed_bytes_max: usize,
 ) -> Option<(Offset, TimestampMs)> {
-    // A batch whose records its producer garbled cannot be read by anybody; the time is looked for behind it.
+    // A batch whose producer garbled its records is unreadable, so the search continues after it.
     let mut records = RecordReader::new(batch, decompressed_bytes_max).ok()?;
     while let Some(Ok(record)) = records.next() {
         if record.timestamp >= timestamp && record.offset >= log_start {
@@ -311,7 +310,7 @@ fn find_time(
     None
 }
 
-/// The same bytes, copied where they would keep alive a buffer of more than twice their size.
+/// Returns the bytes, copied if they would otherwise keep alive a buffer of more than twice their size.
 fn owned(batches: Bytes, buffer_bytes: usize) -> Bytes {
     if batches.len() < buffer_bytes / 2 { Bytes::copy_from_slice(&batches) } else { batches }
 }

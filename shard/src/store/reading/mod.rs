@@ -1,9 +1,8 @@
-//! Reads old records from segment files: finds them, proves them, and reads ahead of whoever reads on.
+//! Reads old records from segment files: locates them, verifies them, and reads ahead for sequential readers.
 //!
-//! Owned by the store; view: core. A read looks through a [window](window) of its segment, asks for pieces of the file
-//! until it has found what it is for, and leaves a [stream](ahead) behind, so that the fetch that continues it begins
-//! where it ended. Logic without IO: what is to be read goes out as effects, what came of it comes in through
-//! [`Reading::handle_file`].
+//! Owned by the store; view: core. A read scans a [window](window) of its segment and requests chunks of the file until it finds its
+//! target. It leaves a [stream](ahead) behind, so that the next fetch continues where it ended. The module does no IO: file reads go out as
+//! effects, and their results come in through [`Reading::handle_file`].
 
 mod ahead;
 mod descriptors;
@@ -37,7 +36,7 @@ use job::{Job, Step};
 use operations::{Finished, Operations, Owner, Piece};
 use request::{JobId, SegmentId};
 
-/// All reads of one shard from its segments.
+/// All segment reads of one shard.
 #[derive(Debug)]
 pub(super) struct Reading {
     config: ReadingConfig,
@@ -46,29 +45,29 @@ pub(super) struct Reading {
     streams: Streams,
     operations: Operations,
     started: u64,
-    /// Waiting for a piece: their own or that of the stream that they joined.
+    /// Reads that wait for a chunk, either their own or that of the stream they joined.
     jobs: BTreeMap<JobId, Job>,
     done: VecDeque<ReadDone>,
-    /// Whose index file is missing, or cannot be relied on.
+    /// Segments whose index file is missing or unreliable.
     unindexed: Vec<(PartitionId, Offset)>,
-    /// Index files that could be relied on.
+    /// Number of valid index files loaded.
     indexes_loaded: u64,
 }
 
-/// When a read gets the piece that it asks for.
+/// Where a read's next chunk goes in the queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Turn {
-    /// A piece of its own has just come: in that one's place.
+    /// At the front, because the read has just received a chunk.
     Next,
-    /// After all who wait.
+    /// At the back.
     Last,
 }
 
 impl Reading {
-    /// Nothing is read yet.
+    /// Creates the reader with no reads in progress.
     ///
     /// # Panics
-    /// When the limits contradict each other.
+    /// Panics if the limits contradict each other.
     pub(super) fn new(config: ReadingConfig) -> Self {
         assert!(config.reads_in_flight_max > 0, "no read could ever start");
         assert!(config.open_files_max >= config.reads_in_flight_max, "every read under way has a file");
@@ -88,39 +87,39 @@ impl Reading {
         }
     }
 
-    /// Memory held, in bytes: by what was read ahead, and by reads under way.
+    /// Returns the memory held by read-ahead and in-flight reads, in bytes.
     pub(super) fn held_bytes(&self) -> usize {
         let windows: usize = self.jobs.values().map(|job| job.window.buffer_bytes()).sum();
         windows + self.streams.held_bytes() + self.operations.held_bytes() + self.index_files.held_bytes()
     }
 
-    /// The most that [`held_bytes`](Self::held_bytes) comes to unless single batches are longer than a read.
+    /// Returns the upper bound of [`held_bytes`](Self::held_bytes), unless single batches are longer than a read.
     pub(super) fn held_bytes_max(&self) -> usize {
         let ReadingConfig { reads_in_flight_max, read_ahead_bytes_max, read_bytes, .. } = self.config;
         read_ahead_bytes_max + 2 * reads_in_flight_max * read_bytes + IndexFiles::HELD_BYTES_MAX
     }
 
-    /// Memory held by what is known of where batches lie, in bytes.
+    /// Returns the memory held by cached indexes, in bytes.
     pub(super) fn index_bytes(&self) -> usize {
         self.indexes.entries() * size_of::<IndexEntry>()
     }
 
-    /// The most that this comes to.
+    /// Returns the upper bound of `index_bytes`.
     pub(super) fn index_bytes_max(&self) -> usize {
         self.config.index_entries_max * size_of::<IndexEntry>()
     }
 
-    /// Index files that spared a scan so far.
+    /// Returns the number of index files loaded instead of scanning a segment.
     pub(super) fn indexes_loaded(&self) -> u64 {
         self.indexes_loaded
     }
 
-    /// A segment whose index file was looked for in vain.
+    /// Returns the next segment found to have no usable index file.
     pub(super) fn poll_unindexed(&mut self) -> Option<(PartitionId, Offset)> {
         self.unindexed.pop()
     }
 
-    /// Starts a read. Its end is told by [`poll_done`](Self::poll_done), at once if all that it needs was read ahead.
+    /// Starts a read. [`poll_done`](Self::poll_done) returns its result, immediately if read-ahead already has the data.
     pub(super) fn start<M>(&mut self, request: ReadRequest, effects: &mut Effects<M>) {
         self.started += 1;
         let id = JobId(self.started);
@@ -154,7 +153,7 @@ impl Reading {
         self.run(id, job, Turn::Last);
     }
 
-    /// A file operation ended.
+    /// Handles the completion of a file operation.
     pub(super) fn handle_file<M>(
         &mut self,
         token: ReadToken,
@@ -177,10 +176,10 @@ impl Reading {
         self.start_queued(effects);
     }
 
-    /// The reads go on that waited for an index file.
+    /// Resumes the reads that waited for an index file.
     fn index_loaded(&mut self, loaded: Loaded) {
         let Loaded { segment, index, has_times, was_found_out, waiting } = loaded;
-        // Who looks for a time goes through the whole segment if its index file does not know those of the records.
+        // A timestamp lookup scans the whole segment if the index file lacks the record timestamps.
         let lacks_times = !has_times
             && waiting.iter().any(|(_, request)| matches!(request.purpose, Purpose::FindTime { .. }));
         self.indexes_loaded += u64::from(index.is_some());
@@ -193,28 +192,28 @@ impl Reading {
         }
     }
 
-    /// Whether a read has ended and nobody was told.
+    /// Returns whether a completed read has not been polled yet.
     pub(super) fn has_done(&self) -> bool {
         !self.done.is_empty()
     }
 
-    /// The next read that has ended.
+    /// Returns the next completed read.
     pub(super) fn poll_done(&mut self) -> Option<ReadDone> {
         self.done.pop_front()
     }
 
-    /// Keeps no more than so many segment files open from now on.
+    /// Sets the maximum number of open segment files.
     pub(super) fn set_files_max(&mut self, files_max: usize) {
         self.operations.set_files_max(files_max);
     }
 
-    /// Closes a file that nobody reads at the moment, if there is one: somebody else found no descriptor.
+    /// Closes an idle file, if any, because another operation found no free descriptor.
     pub(super) fn spare_descriptor<M>(&mut self, effects: &mut Effects<M>) {
         self.operations.spare_descriptor(effects);
     }
 
-    /// The file of one segment, or of all segments of the partition, will be removed, or was cut: nothing kept of it is
-    /// used any more. Reads under way end as [`ReadError::Forgotten`]; the file is closed as soon as no read uses it.
+    /// Drops everything cached of one segment, or of all segments of the partition, because of a removal or truncation. In-flight reads end
+    /// with [`ReadError::Forgotten`], and the file is closed as soon as no read uses it.
     pub(super) fn forget<M>(
         &mut self,
         partition: PartitionId,
@@ -233,17 +232,17 @@ impl Reading {
         }
     }
 
-    /// The index file of a segment was written.
+    /// Handles that a segment's index file has been written.
     pub(super) fn handle_index_written(&mut self, partition: PartitionId, name: SegmentName) {
         self.indexes.handle_written(SegmentId { partition, name });
     }
 
-    /// A settle job knows where batches lie: kept instead of being found out by scans.
+    /// Caches the index that a flush job has built, so that scans need not rebuild it.
     pub(super) fn learn(&mut self, partition: PartitionId, name: SegmentName, index: Index) {
         self.indexes.learn(SegmentId { partition, name }, index);
     }
 
-    /// Begins a fetch where one before it ended.
+    /// Starts a fetch where a previous one ended.
     fn continue_stream(&mut self, id: JobId, request: ReadRequest, stream_id: StreamId, bytes_max: usize) {
         let stream = self.streams.get(stream_id).expect("the stream was just found");
         if stream.has_enough(bytes_max.min(self.config.read_bytes)) {
@@ -254,7 +253,7 @@ impl Reading {
         }
     }
 
-    /// Lets a fetch wait for what its stream reads; if that is nothing, the fetch reads on by itself.
+    /// Makes a fetch wait for its stream's in-flight read. If there is none, the fetch reads on its own.
     fn wait_for_stream(&mut self, id: JobId, request: ReadRequest, stream_id: StreamId, needed_bytes: usize) {
         let stream = self.streams.get(stream_id).expect("a stream stays while it is fetched from");
         if stream.is_reading() {
@@ -267,7 +266,7 @@ impl Reading {
         }
     }
 
-    /// The piece that a read asked for has come, or has not.
+    /// Handles the result of a chunk that a read requested.
     fn job_read(&mut self, id: JobId, piece: Piece, result: Result<Bytes, FileError>) {
         let Some(mut job) = self.jobs.remove(&id) else { return };
         match result {
@@ -280,7 +279,7 @@ impl Reading {
         }
     }
 
-    /// The piece read ahead has come, or has not.
+    /// Handles the result of a read-ahead chunk.
     fn stream_read(&mut self, id: StreamId, result: Result<Bytes, FileError>) {
         let error = match result {
             Ok(read) => {
@@ -292,7 +291,7 @@ impl Reading {
             }
             Err(error) => Some(error),
         };
-        // Without waiting fetches an error is told to the next one, which meets it itself.
+        // If no fetch is waiting, the error is dropped and the next fetch encounters it itself.
         let Some(stream) = self.streams.remove(id) else { return };
         for id in stream.waiting {
             let mut job = self.jobs.remove(&id).expect("a fetch that waits is known");
@@ -304,7 +303,7 @@ impl Reading {
         }
     }
 
-    /// Looks for what the read is for, and asks for more of the file if that is not there.
+    /// Scans for the read's target, and requests more of the file if it is not in the window.
     fn run(&mut self, id: JobId, mut job: Job, turn: Turn) {
         let segment = job.request.segment();
         let mut known = self.indexes.take(segment);
@@ -312,7 +311,7 @@ impl Reading {
         let may_lead_past_damage = !job.was_index_sought && known.may_lead_past_damage();
         self.indexes.put(segment, known);
         match (step, job.stream) {
-            // Small segments, and those that a scan knows to some place, are read without their index file.
+            // Small and partly scanned segments are read without their index file, which may now lead past the damage.
             (Step::Done(Err(ReadError::Damaged { .. })), stream) if may_lead_past_damage => {
                 if let Some(stream) = stream {
                     self.streams.remove(stream);
@@ -327,7 +326,7 @@ impl Reading {
         }
     }
 
-    /// Asks for more of the file. Who has to wait for that holds nothing meanwhile: what it had is read again.
+    /// Requests more of the file. A read that has to queue releases its window, which is read again later.
     fn read_on(&mut self, id: JobId, mut job: Job, needed_bytes: usize, turn: Turn) {
         if turn == Turn::Last && !self.operations.is_room() {
             job.window.empty();

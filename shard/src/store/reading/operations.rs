@@ -1,4 +1,4 @@
-//! Pieces of segment files on their way into memory: a few at a time, the others in a queue.
+//! Reads chunks of segment files into memory, a few at a time, and queues the rest.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -15,21 +15,21 @@ use crate::effect::{Effect, Effects, FileOperation};
 use crate::event::{FileError, FileOutcome};
 use crate::gathering::{Gathering, Wanted};
 
-/// A piece under way; used again only after hundreds of billions of others.
+/// Identifies an in-flight chunk. Reused only after hundreds of billions of others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::store) struct PieceId(pub(super) u64);
 
-/// Whole blocks of a segment that somebody wants.
+/// A requested range of whole blocks of a segment.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Piece {
     pub(super) owner: Owner,
     pub(super) segment: SegmentId,
-    /// The file that it shares, if it does.
+    /// The linked file that holds the segment, if any.
     pub(super) shared: Option<SharedFile>,
     pub(super) span: Span,
 }
 
-/// Who wants a piece.
+/// The requester of a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Owner {
     /// A read.
@@ -38,19 +38,19 @@ pub(super) enum Owner {
     Stream(StreamId),
 }
 
-/// A piece and what came of it.
+/// A chunk and the result of reading it.
 #[derive(Debug)]
 pub(super) struct Finished {
     pub(super) piece: Piece,
     pub(super) result: Result<Bytes, FileError>,
 }
 
-/// The file operations of reading.
+/// The queued and in-flight file operations of segment reads.
 #[derive(Debug)]
 pub(super) struct Operations {
     under_way_max: usize,
     queue: VecDeque<Piece>,
-    /// Started: being read, or waiting for its file to be opened.
+    /// Chunks that are being read or are waiting for their file to be opened.
     under_way: BTreeMap<PieceId, Piece>,
     reading: BTreeMap<PieceId, (FileNumber, Option<Gathering>)>,
     started: u64,
@@ -69,28 +69,28 @@ impl Operations {
         }
     }
 
-    /// Memory that pieces under way will fill for reads, in bytes; read-ahead counts its own.
+    /// Returns the memory that in-flight chunks will fill for reads, in bytes. Read-ahead is counted separately.
     pub(super) fn held_bytes(&self) -> usize {
         let of_jobs = self.under_way.values().filter(|piece| matches!(piece.owner, Owner::Job(_)));
         of_jobs.map(|piece| piece.span.length as usize).sum()
     }
 
-    /// Whether a piece asked for now would start with the next [`start_queued`](Self::start_queued).
+    /// Returns whether a chunk queued now would start with the next [`start_queued`](Self::start_queued).
     pub(super) fn is_room(&self) -> bool {
         self.under_way.len() + self.queue.len() < self.under_way_max
     }
 
-    /// Asks for a piece; it starts with a later [`start_queued`](Self::start_queued).
+    /// Queues a chunk. A later [`start_queued`](Self::start_queued) starts it.
     pub(super) fn queue(&mut self, piece: Piece) {
         self.queue.push_back(piece);
     }
 
-    /// The same, before all that wait: for who holds memory, and has just been given a piece.
+    /// Queues a chunk at the front, for a read that holds memory and has just received a chunk.
     pub(super) fn queue_first(&mut self, piece: Piece) {
         self.queue.push_front(piece);
     }
 
-    /// Starts as many pieces as may be under way, in the order of the queue.
+    /// Starts queued chunks in order, up to the concurrency limit.
     pub(super) fn start_queued<M>(&mut self, effects: &mut Effects<M>) {
         while self.under_way.len() < self.under_way_max
             && let Some(piece) = self.queue.pop_front()
@@ -104,7 +104,7 @@ impl Operations {
         }
     }
 
-    /// An operation ended: the pieces that ended with it.
+    /// Handles the result of a file operation. Returns the chunks that finished with it.
     pub(super) fn handle<M>(
         &mut self,
         token: ReadToken,
@@ -135,7 +135,7 @@ impl Operations {
                 vec![Finished { piece, result }]
             }
             ReadToken::Close(file) => {
-                // Nothing was written through it, so that nothing can be lost by a close that failed.
+                // The file was only read, so a failed close loses nothing.
                 self.descriptors.closed(file, effects);
                 Vec::new()
             }
@@ -143,18 +143,18 @@ impl Operations {
         }
     }
 
-    /// Drops the queued pieces of these segments; files that are open for them are used for no further one.
+    /// Drops the queued chunks of these segments, and stops new reads from using their open files.
     pub(super) fn forget<M>(&mut self, segments: &RangeInclusive<SegmentId>, effects: &mut Effects<M>) {
         self.queue.retain(|piece| !segments.contains(&piece.segment));
         self.descriptors.forget(segments, effects);
     }
 
-    /// Keeps no more than so many files open from now on; those that are read now in any case.
+    /// Sets the maximum number of open files, but no lower than the number of concurrent reads.
     pub(super) fn set_files_max(&mut self, files_max: usize) {
         self.descriptors.set_files_max(files_max.max(self.under_way_max));
     }
 
-    /// Closes a file that nobody reads at the moment, if there is one.
+    /// Closes an idle file, if any.
     pub(super) fn spare_descriptor<M>(&mut self, effects: &mut Effects<M>) {
         self.descriptors.spare_one(effects);
     }
@@ -201,7 +201,7 @@ impl Operations {
     }
 }
 
-/// Begins all reads that a piece out of a shared file needs by now.
+/// Starts all reads that a chunk of a linked file currently needs.
 fn gather<M>(id: PieceId, file: FileNumber, gathering: &mut Gathering, effects: &mut Effects<M>) {
     while let Some((number, operation)) = gathering.poll(file.id()) {
         let number = u16::try_from(number).expect("a table has a few thousand pieces");

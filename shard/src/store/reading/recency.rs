@@ -1,8 +1,8 @@
-//! Things in the order in which they were last used, for caches that give up the oldest.
+//! Tracks the order of use for LRU caches.
 
 use std::collections::BTreeMap;
 
-/// Keys, the one used longest ago first.
+/// Keys ordered from least to most recently used.
 #[derive(Debug)]
 pub(super) struct Recency<K> {
     /// Counts uses.
@@ -16,7 +16,7 @@ impl<K: Copy + Ord> Recency<K> {
         Self { clock: 0, uses: BTreeMap::new(), by_use: BTreeMap::new() }
     }
 
-    /// `key` is used now, perhaps for the first time.
+    /// Marks `key` as the most recently used, inserting it if needed.
     pub(super) fn touch(&mut self, key: K) {
         self.clock += 1;
         if let Some(before) = self.uses.insert(key, self.clock) {
@@ -32,12 +32,12 @@ impl<K: Copy + Ord> Recency<K> {
         }
     }
 
-    /// The key used longest ago.
+    /// Returns the least recently used key.
     pub(super) fn oldest(&self) -> Option<K> {
         self.oldest_first().next()
     }
 
-    /// All keys, the one used longest ago first.
+    /// Returns all keys, least recently used first.
     pub(super) fn oldest_first(&self) -> impl Iterator<Item = K> {
         self.by_use.values().copied()
     }

@@ -1,4 +1,4 @@
-//! What can be asked of segments, and what is answered.
+//! The requests and results of segment reads.
 
 use core::fmt;
 use core::ops::RangeInclusive;
@@ -12,20 +12,20 @@ use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 use crate::event::FileError;
 use crate::store::{SEGMENT_FILES_MAX, Ticket};
 
-/// The limits of reading.
+/// Limits on segment reads.
 #[derive(Clone, Debug)]
 pub(in crate::store) struct ReadingConfig {
-    /// File operations under way, closing aside; further ones wait.
+    /// Maximum number of in-flight file operations, not counting closes. Further ones are queued.
     pub(in crate::store) reads_in_flight_max: usize,
-    /// Memory for what nobody has asked for yet.
+    /// Memory limit for read-ahead.
     pub(in crate::store) read_ahead_bytes_max: usize,
-    /// Bytes read at a time; more only where one batch is larger. Whole blocks.
+    /// Bytes read at a time, in whole blocks. Exceeded only for a larger batch.
     pub(in crate::store) read_bytes: usize,
-    /// The longest batch there can be. One that claims more is damaged: its length is not covered by its checksum.
+    /// Maximum batch size. A batch that claims more is corrupt, since its checksum does not cover its length.
     pub(in crate::store) batch_bytes_max: usize,
-    /// Segment files kept open; not fewer than operations under way.
+    /// Maximum number of open segment files. At least the number of in-flight operations.
     pub(in crate::store) open_files_max: usize,
-    /// Index entries kept in memory, of all segments together.
+    /// Maximum number of cached index entries over all segments.
     pub(in crate::store) index_entries_max: usize,
 }
 
@@ -42,28 +42,28 @@ impl Default for ReadingConfig {
     }
 }
 
-/// One thing to be found in one segment.
+/// A request to find something in one segment.
 #[derive(Clone, Debug)]
 pub(in crate::store) struct ReadRequest {
-    /// Who waits.
+    /// The waiting request.
     pub(in crate::store) ticket: Ticket,
-    /// Whose segment.
+    /// The segment's partition.
     pub(in crate::store) partition: PartitionId,
-    /// As much of the segment as counts.
+    /// The valid part of the segment.
     pub(in crate::store) extent: SegmentExtent,
-    /// The partition's truncations so far: told back, so that a stale end is recognised.
+    /// The partition's truncation count. Echoed in the result, so that a stale result is detected.
     pub(in crate::store) truncations: u64,
-    /// What is to be found.
+    /// What to find.
     pub(in crate::store) purpose: Purpose,
-    /// The most that is read at a time for whoever goes on where a fetch before this one ended, unless one batch is larger.
+    /// Maximum chunk size for a fetch that continues a previous one, unless a single batch is larger.
     pub(in crate::store) piece_bytes_max: usize,
 }
 
-/// What is to be found in a segment.
+/// What to find in a segment.
 #[derive(Clone, Debug)]
 pub(in crate::store) enum Purpose {
-    /// Whole batches from the one that holds `offset`, or the first behind it: at most `bytes_max`, but one at least. As
-    /// many as are at hand; none only if the segment has none.
+    /// Whole batches, starting with the one that holds `offset` or the first after it: up to `bytes_max`, but at least one. Returns as many
+    /// as are buffered, and none only if the segment has none.
     Fetch {
         /// The first record wanted.
         offset: Offset,
@@ -76,35 +76,35 @@ pub(in crate::store) enum Purpose {
         timestamp: TimestampMs,
         /// The first offset that is still stored.
         log_start: Offset,
-        /// Most that a batch may decompress to.
+        /// Maximum decompressed size of a batch.
         decompressed_bytes_max: usize,
     },
-    /// The base offset of the batch that holds `offset`, or of the first behind it.
+    /// The base offset of the batch that holds `offset`, or of the first after it.
     FindBatch {
-        /// The record.
+        /// The offset to look up.
         offset: Offset,
     },
 }
 
-/// The end of a read.
+/// The completion of a read.
 #[derive(Debug)]
 pub(in crate::store) struct ReadDone {
-    /// Who waited.
+    /// The request that waited.
     pub(in crate::store) ticket: Ticket,
-    /// Whose segment.
+    /// The segment's partition.
     pub(in crate::store) partition: PartitionId,
     /// The segment's base offset.
     pub(in crate::store) base: Offset,
-    /// As the request said.
+    /// The truncation count from the request.
     pub(in crate::store) truncations: u64,
-    /// What came of it.
+    /// The result of the read.
     pub(in crate::store) result: Result<ReadResult, ReadError>,
 }
 
 /// What was found.
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::store) enum ReadResult {
-    /// Whole batches, each proved by its checksum. They keep alive at most twice their memory.
+    /// Whole batches, each verified by its checksum. They keep alive at most twice their size in memory.
     Batches(Bytes),
     /// The record's offset and timestamp.
     Found(Option<(Offset, TimestampMs)>),
@@ -112,26 +112,26 @@ pub(in crate::store) enum ReadResult {
     Batch(Option<Offset>),
 }
 
-/// Why nothing was found.
+/// The reason why a read failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::store) enum ReadError {
-    /// The segment is damaged; what stands before the damage has been served.
+    /// The segment is corrupt. The batches before the damage have been served.
     Damaged {
-        /// Its file.
+        /// The segment's file.
         path: String,
         /// Where the damaged batch begins, in bytes.
         position: u64,
-        /// What is wrong with it.
+        /// What is wrong with the batch.
         reason: SegmentDamage,
     },
     /// The file could not be opened or read.
     Failed {
         /// The file.
         path: String,
-        /// Why.
+        /// The cause.
         error: FileError,
     },
-    /// The segment was forgotten meanwhile. Nothing is wrong; where the offset lies now is to be asked again.
+    /// The segment was forgotten during the read. This is not a fault; the caller must locate the offset again.
     Forgotten,
 }
 
@@ -140,18 +140,18 @@ impl fmt::Display for ReadError {
         match self {
             Self::Damaged { path, position, reason } => write!(out, "{path} at byte {position}: {reason}"),
             Self::Failed { path, error } => write!(out, "{path}: {error}"),
-            Self::Forgotten => out.write_str("the segment went while it was read"),
+            Self::Forgotten => out.write_str("the segment was removed while it was being read"),
         }
     }
 }
 
 impl core::error::Error for ReadError {}
 
-/// A read under way; never used again.
+/// Identifies a read in progress. Never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct JobId(pub(super) u64);
 
-/// A segment by the name of its file.
+/// Identifies a segment by its file name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SegmentId {
     pub(super) partition: PartitionId,
@@ -159,7 +159,7 @@ pub(super) struct SegmentId {
 }
 
 impl SegmentId {
-    /// The segment of a partition that begins there, however often it was compacted; or all of them.
+    /// Returns the ID range of all revisions of the partition's segment at `base`, or of all its segments for `None`.
     pub(super) fn range(partition: PartitionId, base: Option<Offset>) -> RangeInclusive<Self> {
         let (first, last) = base.map_or((Offset::ZERO, Offset(i64::MAX)), |base| (base, base));
         let first = SegmentName::from(first);
@@ -177,7 +177,7 @@ impl ReadRequest {
         SegmentId { partition: self.partition, name: self.extent.name() }
     }
 
-    /// Whether an index would spare it a scan of more than a few pieces.
+    /// Returns whether an index would save this read a scan of more than a few chunks.
     pub(super) fn needs_index(&self) -> bool {
         /// As much as one search reads anyway.
         const SMALL_BYTES: u64 = 256 << 10;

@@ -1,4 +1,4 @@
-//! Which of the file operations of reading an outcome belongs to.
+//! Tokens that identify which file operation of a segment read a result belongs to.
 
 use super::descriptors::FileNumber;
 use super::index_files::LoadNumber;
@@ -6,25 +6,25 @@ use super::operations::PieceId;
 use crate::effect::FileToken;
 use crate::store::token::StoreToken;
 
-/// A file operation of reading.
+/// A file operation of a segment read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::store) enum ReadToken {
-    /// A segment file is opened.
+    /// Opening a segment file.
     Open(FileNumber),
-    /// A piece of a segment is read; where that shares its file, by several operations, which have numbers.
+    /// Reading a chunk of a segment. A chunk of a linked file takes several operations, which are numbered.
     Read(PieceId, u16),
-    /// A segment file is closed.
+    /// Closing a segment file.
     Close(FileNumber),
     /// A step of reading an index file.
     Index(LoadNumber),
 }
 
 const KIND_SHIFT: u32 = 54;
-/// So many pieces can be told apart.
+/// Number of distinct chunk IDs.
 pub(super) const PIECES: u64 = 1 << (KIND_SHIFT - u16::BITS);
 
 impl ReadToken {
-    /// The token in 56 bits.
+    /// Encodes the token in 56 bits.
     pub(in crate::store) fn encode(self) -> u64 {
         let (kind, value) = match self {
             Self::Open(file) => (0, u64::from(file.0)),
@@ -39,7 +39,7 @@ impl ReadToken {
     /// The inverse of [`encode`](Self::encode).
     ///
     /// # Panics
-    /// For anything that it did not make.
+    /// Panics on a value that `encode` did not produce.
     pub(in crate::store) fn decode(token: u64) -> Self {
         let value = token & ((1 << KIND_SHIFT) - 1);
         let number = || u32::try_from(value).expect("files and loads are numbered with 32 bits");

@@ -1,4 +1,4 @@
-//! Bytes of a segment file in memory, from the start of a batch on.
+//! A buffered range of a segment file that begins at a batch boundary.
 
 use bytes::{Buf, Bytes, BytesMut};
 use ringmain_wal::block::{BLOCK_BYTES, round_up};
@@ -13,22 +13,22 @@ pub(super) struct Span {
     pub(super) length: u32,
 }
 
-/// What of a segment has been read and not yet passed.
+/// The part of a segment that has been read and not yet consumed.
 #[derive(Clone, Debug)]
 pub(super) struct Window {
-    /// Where in the file the bytes begin; a batch begins there.
+    /// The file position of the first byte, where a batch begins.
     position: u64,
     /// The base offset of that batch.
     expected: Offset,
     bytes: Bytes,
     /// Memory that `bytes` keep alive.
     buffer_bytes: usize,
-    /// The file ended before the segment does.
+    /// Whether the file ended before the end of the segment.
     is_cut_short: bool,
 }
 
 impl Window {
-    /// Nothing yet, to be read from `position` on.
+    /// Creates an empty window at `position`.
     pub(super) const fn at(position: u64, expected: Offset) -> Self {
         Self { position, expected, bytes: Bytes::new(), buffer_bytes: 0, is_cut_short: false }
     }
@@ -45,7 +45,7 @@ impl Window {
         &self.bytes
     }
 
-    /// Memory that it keeps alive, in bytes.
+    /// Returns the memory that the window keeps alive, in bytes.
     pub(super) const fn buffer_bytes(&self) -> usize {
         self.buffer_bytes
     }
@@ -55,15 +55,15 @@ impl Window {
         self.is_cut_short
     }
 
-    /// Whether there is nothing to be read behind its bytes.
+    /// Returns whether there is nothing more to read after the window.
     pub(super) fn is_last(&self, extent: &SegmentExtent) -> bool {
         self.is_cut_short || self.end() >= extent.bytes
     }
 
-    /// The read that continues it: of `bytes`, or more if it would otherwise hold fewer than `needed_bytes`.
+    /// Returns the span that extends the window by `bytes`, or by more to reach `needed_bytes`.
     ///
     /// # Panics
-    /// When there is nothing to be read.
+    /// Panics if there is nothing more to read.
     pub(super) fn next_read(&self, extent: &SegmentExtent, bytes: usize, needed_bytes: usize) -> Span {
         assert!(!self.is_last(extent), "nothing lies behind the last byte");
         let before = (self.end() % BLOCK_BYTES as u64) as usize;
@@ -74,7 +74,7 @@ impl Window {
         Span { position, length }
     }
 
-    /// Adds what that read gave.
+    /// Appends the result of reading `span`.
     pub(super) fn fill(&mut self, extent: &SegmentExtent, span: Span, mut read: Bytes) {
         let end = (span.position + u64::from(span.length)).min(extent.bytes);
         let wanted = (end - span.position) as usize;
@@ -94,12 +94,12 @@ impl Window {
         }
     }
 
-    /// The batches in it.
+    /// Returns a scan over the window's batches.
     pub(super) fn scan(&self) -> Scan<'_> {
         Scan::new(&self.bytes, self.position, Some(self.expected))
     }
 
-    /// Begins `bytes` further on, where a batch begins at offset `expected`.
+    /// Advances the window by `bytes`, to a batch that begins at offset `expected`.
     pub(super) fn pass(&mut self, bytes: usize, expected: Offset) {
         self.position += bytes as u64;
         self.bytes.advance(bytes);
@@ -109,12 +109,12 @@ impl Window {
         }
     }
 
-    /// Lets its memory go; it can be read again.
+    /// Releases the window's memory. The data can be read again.
     pub(super) fn empty(&mut self) {
         *self = Self::at(self.position, self.expected);
     }
 
-    /// Where in the file its bytes end.
+    /// Returns the file position at which the window ends.
     fn end(&self) -> u64 {
         self.position + self.bytes.len() as u64
     }

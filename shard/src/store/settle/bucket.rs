@@ -1,12 +1,12 @@
-//! A token bucket: how fast settling may write while nobody presses it. It fills as time passes and as records come in.
+//! A token bucket that limits the flush rate when there is no pressure. It refills with time and with appended records.
 
 use crate::time::Mono;
 
-/// Bytes that may be written now.
+/// A token bucket, counted in bytes.
 #[derive(Debug)]
 pub(super) struct Bucket {
     bytes_per_second: u64,
-    /// Most that gathers while nothing is taken.
+    /// The bucket's capacity.
     burst_bytes: u64,
     bytes: u64,
     refilled: Mono,
@@ -18,12 +18,12 @@ impl Bucket {
         Self { bytes_per_second, burst_bytes, bytes: burst_bytes, refilled: Mono::default() }
     }
 
-    /// Lets so many more bytes be written, as far as they gather.
+    /// Adds `bytes` tokens, up to the capacity.
     pub(super) fn earn(&mut self, bytes: u64) {
         self.bytes = self.burst_bytes.min(self.bytes.saturating_add(bytes));
     }
 
-    /// Takes `bytes`, or says when they will be there at the latest. More than the burst is never asked for.
+    /// Takes `bytes` tokens, or returns the latest time at which they will be available. `bytes` must not exceed the capacity.
     pub(super) fn take(&mut self, now: Mono, bytes: u64) -> Result<(), Mono> {
         assert!(bytes <= self.burst_bytes, "more than ever gathers");
         let passed_ns = now.0.saturating_sub(self.refilled.0);

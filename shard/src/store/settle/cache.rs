@@ -1,4 +1,4 @@
-//! Settled records that stay in memory because readers are likely to want them, for as long as nothing else needs the room.
+//! Keeps flushed records in memory for likely readers, as long as nothing else needs the memory.
 
 use std::collections::VecDeque;
 
@@ -10,21 +10,22 @@ use crate::partition::tail::{LogPlace, Tail};
 use crate::store::Store;
 use crate::time::Mono;
 
-/// Of what is appended until a window begins, one such part is let go at a time.
+/// Eviction granularity: the bytes that trigger a flush cycle, divided by this.
 const PARTS_OF_WINDOW: usize = 32;
 
-/// Memory of what was deleted that is given back in one turn: a gigabyte at once takes a tenth of a second.
+/// Memory of deleted records that is freed per iteration. Freeing a gigabyte at once takes 100 ms.
 const LEAVING_BYTES_PER_TURN: usize = 8 << 20;
 
-/// Memory for records grows so fast at most, in bytes a second and in steps of a quarter of that, once it has what windows need. The kernel
-/// has to find and clear each new page, which under large batches takes more time than all else; what the oldest records leave is at hand.
+/// Maximum growth rate of record memory beyond what flush cycles need, in bytes per second, granted in quarters. The kernel must find and
+/// zero each new page, which with large batches costs more than everything else, whereas memory freed by evicting the oldest records is
+/// ready for use.
 const GROWTH_BYTES: usize = 32 << 20;
 
-/// How much memory records may take by now, if settled ones can go.
+/// The current limit on record memory, enforced by evicting flushed records.
 #[derive(Debug)]
 pub(super) struct Growth {
     bytes_max: usize,
-    /// What windows need.
+    /// The memory that flush cycles need.
     bytes_min: usize,
     bucket: Bucket,
 }
@@ -39,7 +40,7 @@ impl Growth {
         }
     }
 
-    /// Records take `bytes` now. What they have given back is new again.
+    /// Updates the limit for a current usage of `bytes`. Memory that was freed counts as new when it is used again.
     fn note(&mut self, now: Mono, bytes: usize) {
         self.bytes_max = self.bytes_max.min(bytes + GROWTH_BYTES).max(self.bytes_min);
         while bytes > self.bytes_max && self.bucket.take(now, GROWTH_BYTES as u64 / 4).is_ok() {
@@ -48,19 +49,19 @@ impl Growth {
     }
 }
 
-/// Places in the log, and what was appended between them.
+/// Eviction points in the log, and the bytes appended between them.
 #[derive(Debug, Default)]
 pub(super) struct Marks {
-    /// Oldest first, each with the bytes from the one before up to it.
+    /// The points, oldest first, each with the bytes since the previous one.
     marks: VecDeque<(LogPlace, usize)>,
-    /// Bytes behind the last one.
+    /// Bytes since the newest point.
     bytes_since: usize,
-    /// Bytes behind the last one that was let go.
+    /// Bytes since the last evicted point.
     bytes: usize,
 }
 
 impl Marks {
-    /// A log group with records of `bytes` was frozen.
+    /// Records that the write of a commit group with `bytes` of records has started.
     pub(super) fn note_group(&mut self, place: LogPlace, bytes: usize, config: &SettleConfig) {
         self.note_recovered(bytes);
         if self.bytes_since >= config.start_bytes / PARTS_OF_WINDOW {
@@ -68,24 +69,24 @@ impl Marks {
         }
     }
 
-    /// Records of `bytes` are in memory that replay has found.
+    /// Records that replay has put `bytes` of records into memory.
     pub(super) fn note_recovered(&mut self, bytes: usize) {
         self.bytes_since += bytes;
         self.bytes += bytes;
     }
 
-    /// What lies at or before `place` may be let go without what is behind it.
+    /// Adds an eviction point at `place`: records up to it can be evicted without later ones.
     pub(super) fn note(&mut self, place: LogPlace) {
         let at = self.marks.partition_point(|&(mark, _)| mark < place);
         match self.marks.get(at) {
             None => self.marks.push_back((place, core::mem::take(&mut self.bytes_since))),
             Some(&(mark, _)) if mark == place => {}
-            // The next one says how much it is with what lies behind this one.
+            // The next point's byte count already includes this one's.
             Some(_) => self.marks.insert(at, (place, 0)),
         }
     }
 
-    /// The oldest one, if it is not behind `upto`.
+    /// Removes and returns the oldest point, unless it is after `upto`.
     fn pop(&mut self, upto: LogPlace) -> Option<LogPlace> {
         let (place, bytes) = self.marks.pop_front_if(|(place, _)| *place <= upto)?;
         self.bytes -= bytes;
@@ -93,7 +94,7 @@ impl Marks {
     }
 }
 
-/// What deleted partitions had in memory, and others below a new log start.
+/// Batches of removed partitions, or below a new log start, whose memory is freed gradually.
 #[derive(Debug, Default)]
 pub(in crate::store) struct Leaving(VecDeque<Tail>);
 
@@ -122,15 +123,15 @@ impl Leaving {
 }
 
 impl Store {
-    /// Gives memory back that nobody can ask for any more, and more of it where there is little left.
+    /// Frees the memory of deleted records, and evicts flushed ones if memory is scarce.
     pub(super) fn tend_memory(&mut self, now: Mono) {
         self.settling.growth.note(now, self.tail_bytes);
         self.settling.leaving.go_on();
         self.bound_cache();
     }
 
-    /// Lets the oldest settled records go while memory is scarce, or might be: a batch holds the whole piece of memory that
-    /// it was appended to, so few that are left of a long log can hold far more than their share.
+    /// Evicts the oldest flushed records while memory is or might be scarce. A batch keeps alive the whole buffer that it was appended to,
+    /// so a few batches left from a long log can hold far more than their charge.
     pub(super) fn bound_cache(&mut self) {
         while (self.is_memory_scarce()
             || self.tail_bytes > self.settling.growth.bytes_max

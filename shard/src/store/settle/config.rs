@@ -1,36 +1,36 @@
-//! When settling begins, and in what pieces it works.
+//! Configures when flushing begins and how much it does at a time.
 
 use crate::store::SharingConfig;
 
-/// How a store settles.
+/// The flush configuration of a store.
 #[derive(Clone, Debug)]
 pub struct SettleConfig {
-    /// Bytes appended since the last window began that begin the next one.
+    /// A new flush cycle begins once this many bytes were appended since the last one began.
     pub start_bytes: usize,
-    /// Memory taken by records beyond which settling hurries and the oldest settled ones go. The rest is for what comes
-    /// while room is made.
+    /// Record memory above which flushing speeds up and the oldest flushed records are evicted. The rest is for records that arrive
+    /// meanwhile.
     pub press_bytes: usize,
-    /// A tail smaller than this, in bytes, is put into the log again instead of into a file.
+    /// A tail smaller than this many bytes is relogged instead of written to a segment.
     pub small_tail_bytes: usize,
-    /// Memory that one window may carry so.
+    /// Maximum memory of the tails that one cycle relogs.
     pub carried_bytes_max: usize,
-    /// Bytes of one run, which is synced once; a batch that begins within them goes whole.
+    /// Maximum bytes of one run, which is synced once. A batch that begins within the limit is included whole.
     pub run_bytes_max: usize,
-    /// Batches of one run.
+    /// Maximum number of batches in one run.
     pub run_batches_max: usize,
-    /// Runs under way at a time.
+    /// Maximum number of runs in progress.
     pub jobs_max: usize,
-    /// How fast settling writes while nothing is appended and neither memory nor log press it, in bytes a second.
+    /// Flush rate in bytes per second, while nothing is appended and there is no memory or log pressure.
     pub bytes_per_second: u64,
-    /// Bytes that it may write beside that for each byte appended: more than one, so that a window is over before the next
-    /// is due, and not many more, because what waits in the disk's cache is in the way of the next log group.
+    /// Additional bytes that may be flushed per byte appended. More than one, so that a cycle ends before the next is due, but not much
+    /// more, because data in the disk's cache delays the next commit group.
     pub bytes_per_byte: u64,
-    /// Which log files stay as they are instead; none where all batches are copied.
+    /// Which log files are linked as segments instead of copied. With `None`, all batches are copied.
     pub sharing: Option<SharingConfig>,
 }
 
 impl SettleConfig {
-    /// The defaults for a store that may keep `tail_bytes_max` in memory and whose log may be `log_bytes_max` long.
+    /// Returns the defaults for a store with a memory limit of `tail_bytes_max` and a log limit of `log_bytes_max`.
     #[must_use]
     pub fn within(tail_bytes_max: usize, log_bytes_max: u64) -> Self {
         let start_bytes = (tail_bytes_max / 4).min(usize::try_from(log_bytes_max / 4).unwrap_or(usize::MAX));

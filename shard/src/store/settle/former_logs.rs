@@ -1,27 +1,27 @@
-//! When the logs of former starts may go.
+//! Decides when the logs of previous runs may be removed.
 
 use ringmain_wal::group::{Generation, Sequence};
 
 use crate::store::Store;
 
 impl Store {
-    /// Whether something still rests on logs of former starts: their files are needed.
+    /// Returns whether anything still depends on the logs of previous runs, so that their files are needed.
     pub fn rests_on_former_logs(&self) -> bool {
         let is_unmarked = self.settling.marked_with.is_some_and(|sequence| sequence > self.commit.mark());
-        // On a full disk that group may wait for the very room that those logs take.
+        // On a full disk that commit group may be waiting for the very space that those logs take.
         self.settling.inherits || is_unmarked && !self.is_log_held_up()
     }
 
-    /// All that rested on logs of former starts is durable in this one. They go when another group is, too, whose header says so: if
-    /// the newest group rotted before, a start would take it for a write that was cut short, and partitions for empty that only it
-    /// names.
+    /// Handles that everything that depended on previous logs is durable in this one. They are released only once a further commit group,
+    /// whose header records that, is durable too. Otherwise, if the newest group became corrupt, recovery would mistake it for a torn write
+    /// and treat the partitions that only it names as empty.
     pub(super) fn give_up_former_logs(&mut self) {
         if !self.settling.inherits {
             return;
         }
-        // The first start has none.
+        // The first run has no previous logs.
         if self.config.commit.generation > Generation(1) && self.commit.mark() > Sequence::ZERO {
-            // Refused only when the log is being closed: the next start goes on.
+            // This fails only while the log is closing. The next run continues.
             let Ok(sequence) = self.commit.append_floor(self.settling.floor_file) else { return };
             self.pending.push_void(sequence);
             self.settling.marked_with = Some(sequence);

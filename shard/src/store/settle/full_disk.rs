@@ -1,18 +1,18 @@
-//! When settling makes room on a full disk.
+//! Decides when flushing can free space on a full disk.
 
 use crate::partition::Partition;
 use crate::store::Store;
 
 impl Store {
-    /// The disk has no room for the next log file. Where that costs less room than that file, all that log files hold is
-    /// settled, so that they go: deleting topics gives back what the log holds of them, too.
+    /// Handles a disk with no space for the next log file. Flushes everything in the log files to release them, if that takes less space
+    /// than that file. Deleting topics thus also frees their space in the log.
     pub(in crate::store) fn note_full_disk(&mut self) {
         if self.preparation.is_disk_full() && self.gives_log_files_for(self.config.commit.file_bytes) {
             self.settling.note_refusal(false);
         }
     }
 
-    /// Whether log files go when all is settled, and that takes no more than so many bytes.
+    /// Returns whether flushing everything would release log files and take no more than `bytes_max`.
     pub(in crate::store) fn gives_log_files_for(&self, bytes_max: u64) -> bool {
         let goes = self.commit.first_file_from(self.commit.mark().next()) > self.settling.floor_file;
         let unsettled = || self.partitions().flat_map(Partition::unsettled);

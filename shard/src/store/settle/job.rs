@@ -1,7 +1,7 @@
-//! Writes a run of a partition's batches behind what its segment holds, synced with its directory: one step at a time.
+//! Appends a run of a partition's batches to a segment and syncs it with its directory, one step at a time.
 //!
-//! Segments are written in whole blocks. A run that begins within a block reads that block first and writes it again,
-//! the same bytes in front: a torn write cannot hurt them. What stands behind the run in its last block is zero.
+//! Segments are written in whole blocks. A run that begins within a block first reads that block and rewrites it with the same leading
+//! bytes, so a torn write cannot damage them. The last block is padded with zeroes.
 
 use std::collections::VecDeque;
 
@@ -17,34 +17,34 @@ use crate::effect::{FileId, FileOperation, OpenMode, WriteSync};
 use crate::event::{FileError, FileOutcome};
 use crate::partition::tail::TailBatch;
 
-/// Bytes written at a time: large enough for the disk, small enough not to hold up a log group for long.
+/// Bytes per write: large enough to be efficient, small enough not to delay a commit group for long.
 pub const CHUNK_BYTES: usize = 512 * 1024;
 
-/// One run of batches on its way into a segment.
+/// A job that flushes one run of batches to a segment.
 #[derive(Debug)]
 pub struct SettleJob {
     file: FileId,
     partition: PartitionId,
-    /// The segment as it will be.
+    /// The segment's extent after the job.
     extent: SegmentExtent,
     is_new: bool,
     step: Step,
-    /// What was done so far about something in the way of a new segment.
+    /// The measure taken so far against an obstacle to creating the segment.
     cleared: Cleared,
-    /// The next byte of the file that is to be written; at a block but for the run's beginning.
+    /// The next file position to write. Block-aligned except at the start of the run.
     position: u64,
-    /// Not yet in a chunk, each with its newest time; the first one may be there in part.
+    /// The batches not yet copied into a chunk, each with its newest timestamp. The first may be partly copied.
     left: VecDeque<(Bytes, TimestampMs)>,
-    /// Their bytes, but for that part.
+    /// Bytes of those batches that are not yet copied.
     left_bytes: usize,
-    /// Of the first one, what is in a chunk already.
+    /// Bytes of the first batch that are already copied.
     taken: usize,
-    /// The block in which the run begins, as it stands in the file.
+    /// The existing bytes of the block in which the run begins.
     front: Bytes,
     index: IndexBuilder,
 }
 
-/// What is to be done next, or being done.
+/// The current or next step of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     PutFileAside,
@@ -60,33 +60,33 @@ enum Step {
     Done,
 }
 
-/// Measures against what is in the way of a new segment, the gentlest first.
+/// Measures against an obstacle to creating a segment, from least to most drastic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Cleared {
     Nothing,
-    /// The partition's directory was gone: it is made again.
+    /// The partition's directory was missing and is recreated.
     DirectoryMade,
-    /// Something else has the segment's name: it has another one.
+    /// Something else had the segment's name and is renamed.
     FileAside,
-    /// The directory is none, or closed to the broker: it has another name, and a new one is made.
+    /// The directory was not a directory, or was inaccessible to the broker. It is renamed and a new one is created.
     DirectoryAside,
 }
 
-/// What a job made.
+/// The result of a flush job.
 #[derive(Debug)]
 pub struct Settled {
-    /// The segment as it is now.
+    /// The segment's new extent.
     pub extent: SegmentExtent,
-    /// Where the run's batches lie; of the whole segment if the job before left its own.
+    /// The index of the run's batches, or of the whole segment if the previous job's index was passed in.
     pub index: IndexBuilder,
 }
 
 impl SettleJob {
-    /// Settles `batches`, which follow each other: behind `open`, with what is known of its index, or in a segment of
-    /// their own. `now` is when a new segment was made, for its age.
+    /// Creates a job that flushes the consecutive `batches`. They are appended to `open`, given with its known index, or to a new segment
+    /// whose creation time is `now`.
     ///
     /// # Panics
-    /// When there are no batches.
+    /// Panics if there are no batches.
     pub fn new(
         file: FileId,
         partition: PartitionId,
@@ -135,28 +135,28 @@ impl SettleJob {
         }
     }
 
-    /// The file it writes, relative to the data directory.
+    /// Returns the segment's path, relative to the data directory.
     pub fn path(&self) -> String {
         segment_file_name(self.partition, self.extent.base)
     }
 
-    /// Whose batches it settles.
+    /// Returns the partition being flushed.
     pub fn partition(&self) -> PartitionId {
         self.partition
     }
 
-    /// Offset of the first record of its segment.
+    /// Returns the segment's base offset.
     pub fn base(&self) -> Offset {
         self.extent.base
     }
 
-    /// Bytes that the next operation writes, if it may write `piece_bytes`.
+    /// Returns how many bytes the next operation writes, given a limit of `piece_bytes`.
     pub fn next_bytes(&self, piece_bytes: usize) -> usize {
         if self.step == Step::Write { self.left_bytes.min(piece_bytes).min(CHUNK_BYTES) } else { 0 }
     }
 
-    /// The next operation; nothing else may be under way. None once it is done. It writes no more than `piece_bytes`, which are whole
-    /// blocks unless they are more than a chunk.
+    /// Returns the next operation, or `None` once the job is done. No other operation may be in flight. A write has at most `piece_bytes`,
+    /// which must be whole blocks unless it exceeds a chunk.
     pub fn poll(&mut self, piece_bytes: usize) -> Option<FileOperation> {
         let file = self.file;
         let directory = || partition_directory(self.partition);
@@ -189,10 +189,10 @@ impl SettleJob {
         })
     }
 
-    /// The operation ended. True once all is done.
+    /// Handles the result of the operation. Returns true once the job is done.
     ///
     /// # Errors
-    /// When it failed. Nothing further may be polled; whether the file is open, [`is_open`](Self::is_open) says.
+    /// Returns the operation's error, after which the job must not be polled. [`is_open`](Self::is_open) tells whether the file is open.
     pub fn handle(&mut self, result: Result<FileOutcome, FileError>) -> Result<bool, FileError> {
         let outcome = match result {
             Err(error) if error.is_about_path() => {
@@ -225,19 +225,19 @@ impl SettleJob {
         Ok(self.step == Step::Done)
     }
 
-    /// Whether it is reading what its segment holds, and has changed nothing yet.
+    /// Returns whether the job is reading the segment's last block and has changed nothing yet.
     pub fn is_reading(&self) -> bool {
         self.step == Step::ReadFront
     }
 
-    /// Whether it failed because its segment, or the directory that it made it in, is no longer there: the same batches go
-    /// into a segment of their own.
+    /// Returns whether `error` means that the segment, or the directory it was created in, has disappeared. The batches then go into a new
+    /// segment.
     pub fn has_lost_segment(&self, error: FileError) -> bool {
         let is_named = !self.is_new && self.step == Step::Open || self.step == Step::SyncDirectory;
         is_named && error.is_about_path()
     }
 
-    /// What was in the way of its segment, under the name that it has since.
+    /// Returns the new name of the file or directory that was moved out of the segment's way, if any.
     pub fn put_aside(&self) -> Option<String> {
         match self.cleared {
             Cleared::Nothing | Cleared::DirectoryMade => None,
@@ -246,12 +246,12 @@ impl SettleJob {
         }
     }
 
-    /// Whether the partition's directory, and whatever it held, was not there, or could not be used.
+    /// Returns whether the partition's directory, with its contents, was missing or unusable.
     pub fn has_lost_directory(&self) -> bool {
         matches!(self.cleared, Cleared::DirectoryMade | Cleared::DirectoryAside)
     }
 
-    /// Whether its file is open, after a failure.
+    /// Returns whether the job's file is still open after a failure.
     pub fn is_open(&self) -> bool {
         !matches!(
             self.step,
@@ -264,17 +264,17 @@ impl SettleJob {
         )
     }
 
-    /// What it made.
+    /// Returns the job's result.
     ///
     /// # Panics
-    /// Unless it is done.
+    /// Panics unless the job is done.
     pub fn finish(self) -> Settled {
         assert_eq!(self.step, Step::Done, "a settled run is synced and its directory too");
         Settled { extent: self.extent, index: self.index }
     }
 
-    /// What to do about something in the way of a new segment. No partition's files may stop the node: whatever has the
-    /// name of one of them and is none goes out of the way.
+    /// Chooses the next measure against an obstacle to creating a segment. One partition's files must not stop the node, so anything else
+    /// that occupies one of their names is moved aside.
     fn clear_way(&mut self, error: FileError) -> Result<Step, FileError> {
         let (cleared, step) = match (self.step, self.cleared) {
             _ if !self.is_new => return Err(error),
@@ -287,19 +287,19 @@ impl SettleJob {
             (Step::Open | Step::PutFileAside, Cleared::FileAside) => {
                 (Cleared::DirectoryAside, Step::PutDirectoryAside)
             }
-            // Then it is not only this partition's.
+            // The problem is not limited to this partition.
             _ => return Err(error),
         };
         self.cleared = cleared;
         Ok(step)
     }
 
-    /// Which segment was to be made makes it another name each time.
+    /// Returns the name under which `path` is moved aside. The segment's base offset makes it different each time.
     fn name_aside(&self, path: &str) -> String {
         format!("{path}.{}.aside", self.extent.base)
     }
 
-    /// The next whole blocks, and moves behind them.
+    /// Builds the next chunk of whole blocks and advances past it.
     fn chunk(&mut self, bytes_max: usize) -> Bytes {
         let front = core::mem::take(&mut self.front);
         let length = round_up((front.len() + self.left_bytes).min(bytes_max));

@@ -1,8 +1,8 @@
-//! Settling: moves what the log holds into segments, or further ahead in the log, so that old log files can go.
+//! Flushes the log's records to segments, or relogs them, so that old log files can be released.
 //!
-//! In windows: when enough has been appended since the last one began, everything durable is settled, a few partitions
-//! at a time. A tail too small to be worth a file write is carried: put into the log again behind its state. When all of
-//! a window is durable, log files are recycled. The newest settled batches stay in memory (`cache`).
+//! Flushing runs in cycles. Once enough has been appended since the last cycle began, everything durable is flushed, a few partitions at a
+//! time. A tail too small to be worth a file write is relogged: appended to the log again after the partition's state. When all of a cycle
+//! is durable, log files are recycled. The newest flushed batches stay in memory (`cache`).
 
 mod bucket;
 mod cache;
@@ -41,67 +41,67 @@ use super::sharing::Shares;
 use super::token::StoreToken;
 use super::{RETRY_AFTER, Store, resident};
 
-/// Partitions looked at in one turn.
+/// Number of partitions processed per iteration.
 const PARTITIONS_PER_TURN: usize = 16;
-/// File numbers of settle jobs begin here; log files have small ones.
+/// First file ID of flush jobs. Log files use small IDs.
 const FILES_FROM: u32 = 1 << 31;
 
-/// What settling is doing.
+/// The state of flushing.
 #[derive(Debug)]
 pub(super) struct Settling {
     window: Option<Window>,
-    /// A window ended in the last turn: the next one may begin, and who waits for room looks again.
+    /// A cycle ended in the last iteration. The next may begin, and requests waiting for capacity check again.
     has_ended: bool,
-    /// Everything up to here was settled, carried or put in a state by the last window.
+    /// The last cycle flushed, relogged or recorded in a state everything up to this position.
     former_upto: LogPlace,
     marks: Marks,
     growth: Growth,
     pub(super) leaving: Leaving,
-    /// Memory that log groups with records took since the last window began.
+    /// Memory taken by commit groups with records since the last cycle began.
     gathered_since: usize,
-    /// Records were refused since then, for want of memory or log.
+    /// Whether records were refused since then for lack of memory or log space.
     refused_since: bool,
-    /// For want of log.
+    /// Whether records were refused since then for lack of log space.
     lacked_log_since: bool,
-    /// The last window left nothing in the log from before it.
+    /// Whether the last cycle left nothing older than itself in the log.
     was_thorough: bool,
-    /// What the states of all partitions take in the log, at most.
+    /// Upper bound of the log space that the states of all partitions take.
     states_bytes: u64,
-    /// Partitions with records that are due in a closed segment.
+    /// Partitions with records that are due to be in a closed segment.
     pub(super) aged: Aged,
-    /// Partitions still to be looked at in this window.
+    /// Partitions still to be processed in this cycle.
     queue: VecDeque<PartitionId>,
-    /// Those that wait for a job of theirs to end, or for the removal of a file in whose place one is to be made.
+    /// Partitions that wait for one of their jobs to end, or for the removal of a file whose name they need.
     blocked: Vec<PartitionId>,
     jobs: Vec<Option<Running>>,
     bucket: Bucket,
-    /// When the bucket has enough for the next write.
+    /// When the token bucket will allow the next write.
     paused_until: Option<Mono>,
-    /// The disk was full, or no descriptor was left: no job begins before.
+    /// After a shortage of disk space or descriptors, no job starts before this time.
     retry_at: Option<Mono>,
-    /// The disk had no room for a segment; none was written since.
+    /// The disk had no space for a segment, and none has been written since.
     disk_full: bool,
-    /// Something still rests on logs of former starts.
+    /// Whether anything still depends on the logs of previous runs.
     inherits: bool,
-    /// The group whose header says that what rested on them is durable.
+    /// The commit group whose header records that everything that depended on those logs is durable.
     marked_with: Option<Sequence>,
-    /// A window has put batches into the log again that no majority has, and the log may still be longer for that, or too full for the next.
+    /// A cycle has relogged uncommitted batches, so the log may still be over its limit, or too full for the next cycle.
     carries_uncommitted: bool,
-    /// As measured when the first window began, or when the last one ended.
+    /// Stranded batches, as measured when the first cycle began or the last one ended.
     pub(super) stranded: Stranded,
-    /// The oldest log file that was not promised to be removed.
+    /// The truncation point: the oldest log file that is not scheduled for removal.
     floor_file: u32,
-    /// The group that says so, until it is durable.
+    /// The commit group that records the truncation point, until it is durable.
     floor_logged: Option<Sequence>,
 }
 
 #[derive(Debug)]
 struct Running {
     job: SettleJob,
-    /// As it was when the job began: stale if it has moved.
+    /// The partition's truncation count when the job began. The job is stale if it has changed.
     truncations: u64,
     step_under_way: bool,
-    /// Its segment is old enough to be closed behind it.
+    /// Whether the segment is old enough to be closed after this job.
     closes: bool,
 }
 
@@ -136,35 +136,35 @@ impl Settling {
         }
     }
 
-    /// A log group with records was frozen.
+    /// Records that the write of a commit group with records has started.
     pub(super) fn note_group(&mut self, place: LogPlace, bytes: usize, config: &SettleConfig) {
         self.marks.note_group(place, bytes, config);
         self.gathered_since += bytes;
         self.bucket.earn((bytes as u64).saturating_mul(config.bytes_per_byte));
     }
 
-    /// Records of `bytes` are in memory that replay has found.
+    /// Records that replay has put `bytes` of records into memory.
     pub(super) fn note_recovered(&mut self, bytes: usize) {
         self.marks.note_recovered(bytes);
     }
 
-    /// A partition remembers one more producer.
+    /// Records that a partition's state has one more producer.
     pub(super) fn note_producer(&mut self) {
         self.states_bytes += PRODUCER_STATE_BYTES_MAX as u64;
     }
 
-    /// What the states of all partitions take in the log at most, in bytes.
+    /// Returns the upper bound of the log space that the states of all partitions take, in bytes.
     pub(super) fn states_bytes(&self) -> u64 {
         self.states_bytes
     }
 
-    /// Records were refused for want of memory, or of log.
+    /// Records that a batch was refused for lack of memory or log space.
     pub(super) fn note_refusal(&mut self, lacks_log: bool) {
         self.refused_since = true;
         self.lacked_log_since |= lacks_log;
     }
 
-    /// Whether the disk had no room for a segment.
+    /// Returns whether the disk had no space for a segment.
     pub(super) fn is_disk_full(&self) -> bool {
         self.disk_full
     }
@@ -176,7 +176,7 @@ impl Settling {
         self.jobs.iter().flatten().any(|running| is_its(&running.job))
     }
 
-    /// When there is something to do although nothing happens.
+    /// Returns when flushing next has work to do without an external event.
     pub(super) fn deadline(&self) -> Option<Mono> {
         if self.has_ended || !self.leaving.is_empty() {
             return Some(Mono::default());
@@ -189,20 +189,20 @@ impl Settling {
         if can_begin { Some(Mono::default()) } else { self.paused_until }
     }
 
-    /// Something of a partition was settled without a job: the window looks at it again, and at those that wait.
+    /// Requeues a partition that was partly flushed without a job, and the blocked partitions.
     pub(super) fn go_on_with(&mut self, partition: PartitionId) {
         self.queue.push_front(partition);
         self.unblock();
     }
 
-    /// A job or a removal of some partition has ended.
+    /// Requeues the blocked partitions after a job or a removal has ended.
     pub(super) fn unblock(&mut self) {
         self.queue.extend(self.blocked.drain(..));
     }
 }
 
 impl Store {
-    /// Begins a window if it is time, goes on with the one there is, and ends it.
+    /// Begins a flush cycle if one is due, advances the current one, and ends it when it is complete.
     pub(super) fn settle<M>(&mut self, now: Now, effects: &mut Effects<M>) {
         self.settling.has_ended = false;
         self.settling.retry_at = self.settling.retry_at.filter(|&retry_at| now.mono < retry_at);
@@ -229,11 +229,11 @@ impl Store {
             }
             let Some(id) = self.settling.queue.pop_front() else { break };
             if self.settle_partition(id, now).is_err() {
-                // The log is being closed: the next start goes on.
+                // The log is closing. The next run continues the flush.
                 return;
             }
         }
-        // Before it is looked at whether memory presses: what readers may want does not.
+        // Trim the cache before checking for memory pressure, since cached records are not pressure.
         self.tend_memory(now.mono);
         self.start_steps(now.mono, effects);
         self.start_sharing_steps(effects);
@@ -242,10 +242,10 @@ impl Store {
         }
     }
 
-    /// A step of a job has ended.
+    /// Handles the result of a step of a flush job.
     ///
     /// # Errors
-    /// What failed, for people, when the disk cannot be trusted any more.
+    /// Returns a message for the operator if the disk can no longer be trusted.
     pub(super) fn handle_settle_step<M>(
         &mut self,
         now: Now,
@@ -276,7 +276,7 @@ impl Store {
                 self.settling.retry_at = Some(now.mono + RETRY_AFTER);
                 self.settling.disk_full |= error == FileError::Full;
                 if self.settling.window.as_ref().is_some_and(|window| window.is_partial) {
-                    // It can wait, and a window that makes room cannot.
+                    // A partial cycle can wait, and must not delay a cycle that frees space.
                     self.settling.queue.clear();
                 } else {
                     self.settling.queue.push_front(running.job.partition());
@@ -291,14 +291,14 @@ impl Store {
         Ok(())
     }
 
-    /// More is committed: there is something to settle although nothing was appended.
+    /// Records that more is committed, so there may be something to flush although nothing was appended.
     pub(super) fn note_committed(&mut self) {
         self.settling.was_thorough = false;
     }
 
-    /// What this window does for one partition: settle a run of its batches, carry its tail, or renew its state.
+    /// Processes one partition in this cycle: flushes a run of its batches, relogs its tail, or logs its state again.
     fn settle_partition(&mut self, id: PartitionId, now: Now) -> Result<(), Refused> {
-        // Nothing waits for the files of one that is gone: they may be thousands.
+        // Do not wait for the files of a removed partition: there may be thousands.
         let Some(&slot) = self.slots.get(&id) else { return Ok(()) };
         if self.settling.works_on(id, None)
             || self.sharing.works_on(id, None)
@@ -310,7 +310,7 @@ impl Store {
         let (clock, aborted_kept) = (self.clock(now), self.aborted_kept());
         let is_aged = resident(&mut self.residents, slot).is_aged(clock, aborted_kept);
         if !is_aged && self.settling.window.as_ref().is_some_and(|window| window.is_partial) {
-            // Another window has settled them meanwhile.
+            // Another cycle has flushed the aged records meanwhile.
             return Ok(());
         }
         match self.share(id, now.wall) {
@@ -399,7 +399,7 @@ impl Store {
         Ok(())
     }
 
-    /// Nothing more is appended to the segment that is open, if there is one.
+    /// Closes the partition's open segment, if any.
     pub(super) fn close_open_segment(&mut self, id: PartitionId) {
         let Some(&slot) = self.slots.get(&id) else { return };
         let here = resident(&mut self.residents, slot);
@@ -411,7 +411,7 @@ impl Store {
         }
     }
 
-    /// Puts a whole tail into the log again, behind a state of what is before it.
+    /// Relogs a whole tail, after a state that describes what precedes it.
     fn carry(&mut self, id: PartitionId, tail: &[TailBatch]) -> Result<(), Refused> {
         let slot = self.slots[&id];
         self.log_state(id)?;
@@ -427,7 +427,7 @@ impl Store {
         Ok(())
     }
 
-    /// Puts the state of a partition into the log. Gives the group that it is durable with.
+    /// Logs the state of a partition. Returns the commit group that makes it durable.
     pub(super) fn log_state(&mut self, id: PartitionId) -> Result<Sequence, Refused> {
         let slot = self.slots[&id];
         let partition = &mut resident(&mut self.residents, slot).partition;
@@ -440,14 +440,14 @@ impl Store {
         Ok(sequence)
     }
 
-    /// The window under way ends only when group `sequence` is durable.
+    /// Keeps the current cycle from ending until commit group `sequence` is durable.
     pub(super) fn note_logged(&mut self, sequence: Sequence) {
         if let Some(window) = &mut self.settling.window {
             window.last_logged = window.last_logged.max(sequence);
         }
     }
 
-    /// Starts the next step of every job that has none under way, as far as the bucket allows.
+    /// Starts the next step of every idle job, as far as the token bucket allows.
     fn start_steps<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         self.settling.paused_until = None;
         let pressed = self.is_pressed();
@@ -482,12 +482,12 @@ impl Store {
         here.has_directory = true;
         let partition = &here.partition;
         if partition.truncations() != truncations {
-            // What is left of it has still to be settled, or told.
+            // The rest of the partition still has to be flushed, or its state logged.
             self.settling.queue.push_front(id);
             return;
         }
         if extent.end <= partition.log_start() {
-            // Let go meanwhile.
+            // The records were deleted meanwhile.
             self.removal.remove(Void::Segments(id, vec![extent.name()]));
             self.settling.queue.push_front(id);
             return;
@@ -505,10 +505,10 @@ impl Store {
         partition.settled(extent);
         let upto = self.settling.window.as_ref().map_or(LogPlace::default(), |window| window.upto);
         if partition.unsettled().next().is_some_and(|batch| batch.place <= upto) {
-            // Another run; one state tells of all.
+            // Flush another run first; one state then covers all of them.
             self.settling.queue.push_front(id);
         } else {
-            // Refused only when the log is being closed: then the next start settles these batches again.
+            // This fails only while the log is closing. The next run then flushes these batches again.
             let _ = self.log_state(id);
             if closes {
                 self.close_open_segment(id);
@@ -517,7 +517,7 @@ impl Store {
         }
     }
 
-    /// Drops a job whose work is void; its file is closed.
+    /// Drops a job whose work is void, and closes its file.
     fn give_up_job<M>(&mut self, place: usize, effects: &mut Effects<M>) {
         if let Some(Running { job, .. }) = self.settling.jobs[place].take() {
             if job.is_open() {

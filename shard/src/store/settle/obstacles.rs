@@ -1,5 +1,5 @@
-//! Files of a partition that are gone while it is served, or in the way of new ones. What is left of it is read, and nothing is
-//! added to it: a start would refuse that, too.
+//! Handles partition files that disappear at run time, or that obstruct new ones. A partition that lost files stays readable but accepts no
+//! appends, as it would after a restart.
 
 use ringmain_wal::names::partition_directory;
 use ringmain_wire::ids::PartitionId;
@@ -11,7 +11,7 @@ use crate::event::FileError;
 use crate::store::{Store, resident};
 
 impl Store {
-    /// The segment that a job was to go on with cannot be read, or is gone: the same batches go into another one.
+    /// Handles a job whose open segment is unreadable or missing: its batches go into a new segment.
     pub(super) fn go_on_elsewhere<M>(
         &mut self,
         place: usize,
@@ -36,7 +36,7 @@ impl Store {
         }
     }
 
-    /// What a job that is done has put aside for its segment, and whether that was all of the partition.
+    /// Reports what a finished job moved aside, and whether the partition lost its whole directory.
     pub(super) fn tell_of_obstacles(&mut self, job: &SettleJob) {
         let id = job.partition();
         if let Some(path) = job.put_aside() {

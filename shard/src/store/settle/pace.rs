@@ -1,18 +1,17 @@
-//! When settling begins and when it hurries, when those who append are held to its pace, and when it may take more of the log
-//! than there is.
+//! Decides when flushing begins or speeds up, when producers are throttled to its rate, and when it may exceed the log's limit.
 
 use super::{SettleConfig, Settling};
 use crate::store::Store;
 
 impl Settling {
-    /// Whether more was appended since the window under way began than what begins one leaves room for: half of it, and half
-    /// of what this window has settled. So each window finds no more than the one before, or as much as begins one.
-    /// `settled_bytes` is the store's counter. Nobody is held to the pace of a window that settles nothing now.
+    /// Returns whether the bytes appended since the current cycle began have reached half of the cycle threshold plus half of what the
+    /// cycle has flushed. This keeps each cycle no larger than the previous one or the threshold. `settled_bytes` is the store's counter. A
+    /// cycle that is not flushing anything throttles no producer.
     pub(in crate::store) fn falls_behind(&self, settled_bytes: u64, config: &SettleConfig) -> bool {
         self.is_behind(settled_bytes, config.start_bytes)
     }
 
-    /// Whether it is half-way there.
+    /// Like `falls_behind`, with half the threshold.
     pub(super) fn begins_to_fall_behind(&self, settled_bytes: u64, config: &SettleConfig) -> bool {
         self.is_behind(settled_bytes, config.start_bytes / 2)
     }
@@ -25,35 +24,35 @@ impl Settling {
         })
     }
 
-    /// Whether nothing needs a window yet, and up to `bytes` more may be appended than begin one.
+    /// Returns whether a cycle can be deferred: nothing needs one yet, and the appended bytes exceed the threshold by less than `bytes`.
     pub(in crate::store) fn can_wait(&self, config: &SettleConfig, bytes: u64) -> bool {
         let is_needed = self.inherits || self.refused_since || self.disk_full || self.carries_uncommitted;
         !is_needed && (self.gathered_since as u64) < config.start_bytes as u64 + bytes
     }
 
-    /// Whether the log may exceed its limit: files of it wait for batches that cannot be settled, however many there are. There
-    /// is room to carry what producers wait for, but a start with fewer shards or a smaller log may find more than that. Votes
-    /// need room until then, too, or it would never be committed.
+    /// Returns whether the log may exceed its limit because its files hold batches that cannot be flushed, however many. There is always
+    /// space to relog what producers wait for, but a restart with fewer shards or a smaller log may find more. Votes need space meanwhile
+    /// too, or those batches would never be committed.
     pub(in crate::store) fn may_exceed_log(&self) -> bool {
         self.carries_uncommitted
     }
 
-    /// Whether stranded batches may be in log and memory twice at the moment. A lack of capacity then passes by itself, and another
-    /// window would only write them once more.
+    /// Returns whether stranded batches may currently be in the log and in memory twice. A lack of capacity is then temporary, and another
+    /// cycle would only rewrite them.
     pub(in crate::store) fn may_relog_stranded(&self) -> bool {
         self.stranded.raises_limits() && (self.window.is_some() || self.floor_logged.is_some())
     }
 }
 
 impl Store {
-    /// Whether it is time to begin a window.
+    /// Returns whether a flush cycle should begin.
     pub(super) fn wants_window(&self) -> bool {
         let Settling { inherits, gathered_since, refused_since, lacked_log_since, was_thorough, .. } =
             self.settling;
-        // What a window carries moves on, until it is in the next file and the one it was in can go.
+        // Each cycle moves the relogged batches forward, until they are in the next file and the old one can be released.
         let has_something = gathered_since > 0 || !was_thorough || lacked_log_since;
         let is_due = gathered_since >= self.config.settle.start_bytes || refused_since && has_something;
-        // All that is new lies in a file that may stay as it is.
+        // All new records are in a file that may be linked as a segment.
         let waits = || {
             let awaited = self.awaited_file();
             awaited.is_some_and(|first| {
@@ -63,7 +62,7 @@ impl Store {
         !self.closing && (inherits || is_due && !waits())
     }
 
-    /// Whether it is late, or memory or log run short: settling goes as fast as the disk does.
+    /// Returns whether flushing is late or memory or log space is short. Flushing then runs unthrottled.
     pub(super) fn is_pressed(&self) -> bool {
         let log_bytes_max = self.config.commit.log_bytes_max;
         let is_late = self.settling.gathered_since >= self.config.settle.start_bytes
@@ -72,7 +71,7 @@ impl Store {
         is_late || log_is_short || self.is_memory_scarce()
     }
 
-    /// Whether records take more memory than what leaves room for those to come.
+    /// Returns whether records take so much memory that too little is left for new ones.
     pub(in crate::store) fn is_memory_scarce(&self) -> bool {
         self.limited_tail_bytes() + self.commit.gathered_bytes() > self.config.settle.press_bytes
     }

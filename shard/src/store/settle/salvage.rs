@@ -1,4 +1,4 @@
-//! What is left of a partition that the log could not prove continuous, where no other copy has more: it goes on as if that were all.
+//! Salvages a partition whose continuity the log could not prove, when no other replica has more data. What is left is treated as complete.
 
 use crate::reason::Reason;
 use ringmain_wire::ids::PartitionId;
@@ -8,13 +8,13 @@ use crate::store::pending::PendingKind;
 use crate::store::{Store, code_of, resident};
 
 impl Store {
-    /// Takes a damaged partition for whole as it is.
+    /// Accepts a damaged partition as complete in its current state.
     ///
-    /// One entry takes the place of all that the log says of it. What lies in no segment yet follows once more; after a crash in between, a
-    /// start finds it where it stood before.
+    /// One entry supersedes everything that the log holds of it. Its unflushed batches are then relogged. After a crash in between,
+    /// recovery finds them at their old positions.
     ///
     /// # Errors
-    /// When the partition is unknown or the log takes no more.
+    /// Returns an error if the partition is unknown or the log accepts no more entries.
     pub fn salvage(&mut self, id: PartitionId) -> Result<(), Reason> {
         let slot = *self.slots.get(&id).ok_or(Reason::UnknownTopicOrPartition)?;
         let partition = &mut resident(&mut self.residents, slot).partition;
@@ -26,7 +26,7 @@ impl Store {
         resident(&mut self.residents, slot).partition.state_logging(place);
         self.pending.push(sequence, slot, PendingKind::State { settled_end, truncations });
         self.note_logged(sequence);
-        // However much that is, there has to be room for it.
+        // Let the log exceed its limit, so that any number of batches fits.
         self.settling.carries_uncommitted = true;
         self.carry(id, &left).map_err(code_of)
     }

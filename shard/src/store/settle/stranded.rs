@@ -1,17 +1,17 @@
 //! Stranded batches: those that recovery found in the log and that are not known to be committed.
 //!
-//! They can be neither flushed to segments nor dropped until their partition has a majority again, and there may be more of them than
-//! log and memory hold: a crash forgets how far the log was committed, and a restart may have fewer shards or lower limits. So they are
-//! kept on top of those limits, and the other partitions go on. Their number never grows while the node runs.
+//! They can be neither flushed to segments nor dropped until their partition has a majority again. They may exceed the log and memory
+//! limits, because a crash loses how far the log was committed, and a restart may have fewer shards or lower limits. They are therefore
+//! kept on top of those limits, so that the other partitions keep working. Their number never grows while the node runs.
 
 use crate::partition::Partition;
 use crate::partition::tail::TailBatch;
 use crate::store::StoreConfig;
 
-/// Stranded batches fit the regular limits while they take no more than one such part of a log file, or of memory.
+/// Stranded batches fit the regular limits while they take no more than the log file size, or the memory limit, divided by this.
 const REGULAR_PARTS: usize = 4;
 
-/// What the limits of a shard are raised by for its stranded batches.
+/// The amounts by which a shard's limits are raised for its stranded batches.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::store) struct Stranded {
     /// Added to the limit of the log.
@@ -33,7 +33,7 @@ impl Stranded {
         }
     }
 
-    /// Whether a limit is raised. Then it is costly to release log files, because all stranded batches are written again for it.
+    /// Returns whether a limit is raised. Releasing log files is then costly, because it rewrites all stranded batches.
     pub(in crate::store) fn raises_limits(self) -> bool {
         self.log_bytes > 0 || self.memory_bytes > 0
     }

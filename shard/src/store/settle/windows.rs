@@ -1,4 +1,4 @@
-//! Where a round of settling begins, and what its end gives back of the log.
+//! Begins and ends flush cycles, and releases the log files that a cycle has made obsolete.
 
 use ringmain_wal::group::Sequence;
 use ringmain_wal::names::{log_file_name, spare_file_name};
@@ -12,27 +12,27 @@ use crate::store::removal::Void;
 use super::Settling;
 use super::stranded::Stranded;
 
-/// The states of all partitions together take one such part of the log at most.
+/// The states of all partitions together take at most the log size divided by this.
 const STATES_OF_LOG: u64 = 8;
 
-/// A round of settling.
+/// A flush cycle.
 #[derive(Debug)]
 pub(super) struct Window {
     pub(super) upto: LogPlace,
-    /// The group that holds the last entry of this window.
+    /// The commit group that holds the last entry of this cycle.
     pub(super) last_logged: Sequence,
     pub(super) carried_bytes: usize,
-    /// Bytes that the store had settled when it began.
+    /// The store's count of flushed bytes when the cycle began.
     pub(super) settled_before: u64,
-    /// It takes only some partitions, because of their records' age: the log is as long behind it as before.
+    /// The cycle flushes only some partitions, because of their records' age, and frees no log space.
     pub(super) is_partial: bool,
-    /// It ends before a log file that may stay as it is, and leaves the large batches there alone.
+    /// The cycle ends before a log file that may be linked as a segment, and skips the large batches in it.
     pub(super) awaits_file: bool,
 }
 
 impl Store {
-    /// Everything durable is to be settled. States are renewed that stand in the log before the last window; when records
-    /// are refused, all of them, so that the whole log before this window can go.
+    /// Begins a cycle that flushes everything durable. States logged before the last cycle are logged again. If records were refused, all
+    /// states are, so that the whole log before this cycle can be released.
     pub(super) fn begin_window(&mut self) {
         let awaited = self.awaited_file();
         let last = awaited.map_or(self.commit.mark(), |first| first.previous().min(self.commit.mark()));
@@ -42,7 +42,7 @@ impl Store {
         self.settling.gathered_since = 0;
         self.settling.refused_since = false;
         self.settling.lacked_log_since = false;
-        // What was carried may have left no room for what this window puts into the log.
+        // Relogged batches may have left no space for this cycle's own entries.
         let is_within = self.commit.live_bytes() <= self.config.commit.log_bytes_max
             && !self.lacks_log(true, self.commit.gathered_bytes());
         self.settling.carries_uncommitted &= self.settling.floor_logged.is_some() || !is_within;
@@ -50,14 +50,15 @@ impl Store {
             self.settling.stranded = Stranded::among(self.partitions(), &self.config);
         }
         let has_stranded = self.settling.stranded.raises_limits();
-        // The log may be above its regular limit when that applies again.
+        // The log may be above its regular limit when that limit applies again.
         self.settling.carries_uncommitted |= has_stranded;
         // Stranded batches are written again only when log files have to be released.
         let releases_files = !has_stranded || is_thorough || self.settling.inherits;
         self.settling.was_thorough = is_thorough;
         self.bound_states();
         self.plan_files(last);
-        // Also what was logged before: memory shows truncations at once, and former logs may go only when they are durable.
+        // Wait for earlier entries too: truncations apply to memory immediately, but previous logs may be removed only once they are
+        // durable.
         let last_logged = self.pending.newest().unwrap_or(Sequence::ZERO);
         self.settling.window = Some(Window {
             upto,
@@ -79,7 +80,7 @@ impl Store {
             .collect();
     }
 
-    /// Some partitions have records that are old enough to lie in a closed segment.
+    /// Begins a partial cycle for partitions whose records are due to be in a closed segment.
     pub(super) fn begin_partial_window(&mut self) {
         self.settling.queue = self.settling.aged.take().into();
         self.settling.window = Some(Window {
@@ -92,9 +93,9 @@ impl Store {
         });
     }
 
-    /// All states together have to fit a part of the log: of the largest, producers are forgotten until they do.
+    /// Bounds the total size of all states to a fraction of the log, by dropping producers from the largest states.
     fn bound_states(&mut self) {
-        // Shared segments have a limit of their own, which a start with fewer shards may exceed. Producers do not pay for that.
+        // Linked segments have their own limit, which a restart with fewer shards may exceed. No producers are dropped for that.
         let extents = self.partitions().flat_map(|partition| partition.segments().extents());
         let shared_bytes = extents.filter(|extent| extent.shared.is_some()).count() * STATE_SEGMENT_BYTES;
         let states_bytes_max = self.config.commit.log_bytes_max / STATES_OF_LOG + shared_bytes as u64;
@@ -123,14 +124,14 @@ impl Store {
             && window.last_logged <= self.commit.mark()
     }
 
-    /// Everything of the window is durable: log files are given back.
+    /// Ends the cycle once all of it is durable, and releases log files.
     pub(super) fn end_window(&mut self) {
         let Some(window) = self.settling.window.take() else { return };
         self.settling.has_ended = true;
         if window.is_partial {
             return;
         }
-        // What there was no room for has been written since, or is gone.
+        // Whatever did not fit on the disk has been written or deleted since.
         self.settling.disk_full = false;
         if self.settling.stranded.raises_limits() {
             self.settling.stranded = Stranded::among(self.partitions(), &self.config);
@@ -144,14 +145,14 @@ impl Store {
         let needed = places.min().map_or(next, |place| place.min(next));
         self.settling.was_thorough &= window.upto <= needed;
         if needed.generation < generation {
-            // Something was skipped: the next window takes it.
+            // Something was skipped. The next cycle handles it.
             return;
         }
         self.recycle(needed.sequence);
         self.give_up_former_logs();
     }
 
-    /// Promises to remove the log files wholly before group `needed`.
+    /// Schedules the removal of the log files that end before commit group `needed`.
     fn recycle(&mut self, needed: Sequence) {
         let file = self.commit.first_file_from(needed);
         if file <= self.settling.floor_file || self.settling.floor_logged.is_some() {
@@ -164,7 +165,7 @@ impl Store {
             let (generation, log) = (self.config.commit.generation, self.config.commit.log);
             for number in numbers {
                 let path = log_file_name(generation, log, number);
-                // The first one is smaller than those to come.
+                // The first file is smaller than later ones, so it is not reused.
                 let spare = (self.sharing.give_back(number) && number > 0)
                     .then(|| spare_file_name(generation, log, number));
                 self.removal.promise(sequence, Void::LogFile { path, spare });
@@ -173,7 +174,7 @@ impl Store {
         }
     }
 
-    /// Everything up to `mark` is durable, perhaps also that some files of the log are void.
+    /// Applies the logged truncation point if the durable LSN `mark` covers it.
     pub(in crate::store) fn handle_floor_durable(&mut self, mark: Sequence) {
         if self.settling.floor_logged.take_if(|logged| *logged <= mark).is_some() {
             self.commit.forget_files_before(self.settling.floor_file);

@@ -1,27 +1,27 @@
-//! Which log files are worth staying as they are.
+//! Configures which log files are worth linking as segments.
 
 use core::time::Duration;
 
 use ringmain_wal::group::{EntryHead, EntryKind};
 
-/// How a store shares log files.
+/// The configuration for linking log files as segments.
 #[derive(Clone, Debug)]
 pub struct SharingConfig {
-    /// A batch of so many bytes is large. Those of a partition have to be so on average: readers fetch each by itself.
+    /// Minimum size of a large batch. A partition's batches must reach it on average, because each is read separately.
     pub batch_bytes_min: usize,
-    /// A partition with fewer bytes in a file copies them: a segment takes a name, and room in every state.
+    /// A partition with fewer bytes than this in a file copies them, because a segment costs a link and space in every state.
     pub part_bytes_min: u64,
-    /// So many of a hundred bytes of a file have to become segments. Once less than two thirds of that is needed, it is copied.
+    /// Minimum percentage of a file that must become segments. Once less than two thirds of that is needed, the rest is copied.
     pub percent_min: u64,
-    /// While the states of all partitions take more bytes, batches are copied: those states go into the log again and again.
+    /// Batches are copied while the states of all partitions exceed this many bytes, because the states are logged repeatedly.
     pub states_bytes_max: u64,
-    /// Between two looks for files of which little is needed. Far longer than between two of retention, which lets the parts of a file
-    /// go at about the same time.
+    /// Interval between scans for mostly unused files. Far longer than the retention interval, since retention deletes the parts of a file
+    /// at about the same time.
     pub look_every: Duration,
 }
 
 impl SharingConfig {
-    /// The defaults for a store that begins a window after `start_bytes`.
+    /// Returns the defaults for a store that begins a flush cycle after `start_bytes`.
     #[must_use]
     pub fn within(start_bytes: usize) -> Self {
         Self {
@@ -37,12 +37,12 @@ impl SharingConfig {
         head.kind == EntryKind::Append && head.length as usize >= self.batch_bytes_min
     }
 
-    /// Whether `bytes` are enough of `all_bytes`.
+    /// Returns whether `bytes` is at least `percent_min` percent of `all_bytes`.
     pub(super) fn is_most(&self, bytes: u64, all_bytes: u64) -> bool {
         100 * bytes >= self.percent_min * all_bytes
     }
 
-    /// Whether `bytes` are too few to keep a file of `file_bytes` for.
+    /// Returns whether `bytes` are too few to justify keeping a file of `file_bytes`.
     pub(super) fn is_little(&self, bytes: u64, file_bytes: u64) -> bool {
         150 * bytes < self.percent_min * file_bytes
     }

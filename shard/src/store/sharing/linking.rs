@@ -1,6 +1,6 @@
-//! Gives log files that stay a name in a partition's directory, durably, and makes them segments of it.
+//! Durably hard-links log files into a partition's directory and adds them to it as segments.
 //!
-//! Whatever goes wrong before that, the names are removed and the batches are copied: they are still in memory, and in the log.
+//! On any failure before that, the links are removed and the batches are copied. They are still in memory and in the log.
 
 use ringmain_wal::names::{PARTITIONS_DIRECTORY, SegmentName, partition_directory, segment_file_name};
 use ringmain_wal::segment::IndexBuilder;
@@ -16,7 +16,7 @@ use crate::store::token::StoreToken;
 use crate::store::{Store, resident};
 use crate::time::Now;
 
-/// The names of one partition on their way.
+/// A job that creates the links of one partition.
 #[derive(Debug)]
 pub(super) struct Linking {
     partition: PartitionId,
@@ -27,7 +27,7 @@ pub(super) struct Linking {
 
 #[derive(Debug)]
 struct Link {
-    /// The log file.
+    /// The log file's number.
     number: u32,
     path: String,
     extent: SegmentExtent,
@@ -38,24 +38,24 @@ enum Step {
     CreateDirectory,
     SyncParent,
     Link(usize),
-    /// Whether the filesystem counts names: a file with one is written over.
+    /// Checks that the filesystem keeps link counts, because a file with a single link gets overwritten.
     Count,
     SyncDirectory,
 }
 
-/// What a window does about the oldest batches of a partition.
+/// Whether a flush cycle links the file that holds a partition's oldest batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::store) enum Shares {
-    /// Their file becomes a segment.
+    /// The file is being linked now.
     Now,
-    /// The same, when something else has ended.
+    /// The file will be linked once other work has finished.
     Later,
-    /// Their file does not stay.
+    /// The file is not linked.
     Nothing,
 }
 
 impl Linking {
-    /// The names that it makes in the directory of `partition`.
+    /// Returns the names of the links that this job creates for `partition`.
     pub(super) fn names_in(&self, partition: PartitionId) -> impl Iterator<Item = SegmentName> {
         self.links.iter().filter(move |_| self.partition == partition).map(|link| link.extent.name())
     }
@@ -81,7 +81,7 @@ impl Linking {
         segment_file_name(self.partition, self.links[link].extent.name())
     }
 
-    /// The step behind the one that has succeeded.
+    /// Returns the step after the one that has succeeded.
     fn next(&self) -> Option<Step> {
         Some(match self.step {
             Step::CreateDirectory => Step::SyncParent,
@@ -95,7 +95,7 @@ impl Linking {
 }
 
 impl Store {
-    /// Begins to make segments of the files in which the oldest batches of a partition stand, if these stay.
+    /// Starts linking the files that hold a partition's oldest unflushed batches, if that is planned for them.
     pub(in crate::store) fn share(&mut self, id: PartitionId, now: TimestampMs) -> Shares {
         let first = self.partition(id).and_then(|partition| partition.unsettled().next());
         let Some(mut base) = first.map(|batch| batch.base_offset) else { return Shares::Nothing };
@@ -123,10 +123,10 @@ impl Store {
         Shares::Now
     }
 
-    /// A step in making names has ended.
+    /// Handles the result of a step of a link job.
     ///
     /// # Errors
-    /// What failed, for people, when the disk cannot be trusted any more.
+    /// Returns a message for the operator if the disk can no longer be trusted.
     pub(in crate::store) fn handle_linking_step(
         &mut self,
         now: Now,
@@ -139,7 +139,7 @@ impl Store {
         let (id, path) = (linking.partition, linking.path(0));
         let refusal = match result {
             Ok(FileOutcome::Status { links: 0 | 1, .. }) => {
-                Some("the filesystem does not count them".to_owned())
+                Some("the filesystem does not count links".to_owned())
             }
             Ok(_) => {
                 match linking.next() {
@@ -161,7 +161,7 @@ impl Store {
         if let Some(why) = refusal
             && self.sharing.config.take().is_some()
         {
-            // Nothing comes back as a log file either.
+            // No linked file will be reclaimed as a log file either.
             self.sharing.stayed.clear();
             let problem = format!(
                 "no hard link can be made to a log file ({why}): large batches are written twice, as with --write-once false"
@@ -172,7 +172,7 @@ impl Store {
         Ok(())
     }
 
-    /// Makes segments of as many names as are durable and still hold the oldest batches of their partition.
+    /// Turns the links into segments, as far as they are durable and still hold the partition's oldest unflushed batches.
     fn end_linking(&mut self, Linking { partition: id, links, .. }: Linking, mut is_sound: bool, now: Now) {
         for Link { number, extent, .. } in links {
             let first = self.partition(id).and_then(|partition| partition.unsettled().next());
@@ -184,7 +184,7 @@ impl Store {
                     self.adopt(id, extent, &index, now);
                     self.sharing.note_stayed(number, now.mono);
                 }
-                // With its partition it goes anyway.
+                // The link is removed together with its partition.
                 None if self.removal.concerns_partition(id) => {}
                 None => self.removal.remove(Void::Segments(id, vec![extent.name()])),
             }
@@ -192,13 +192,13 @@ impl Store {
                 parts.remove(&id);
             }
         }
-        // For what follows, and for its state.
+        // Requeue the partition for its remaining batches and its state.
         self.settling.go_on_with(id);
     }
 
     fn adopt(&mut self, id: PartitionId, extent: SegmentExtent, index: &IndexBuilder, now: Now) {
         self.close_open_segment(id);
-        // No inspection is asked for, which would read all of it again: the scrub comes to it.
+        // Request no inspection, which would read everything again. The scrub will reach the segment.
         self.learn_index(id, extent.name(), index);
         let clock = self.clock(now);
         let here = resident(&mut self.residents, self.slots[&id]);
@@ -213,7 +213,7 @@ impl Store {
         self.counters.shared_bytes += extent.bytes;
     }
 
-    /// The segment that these batches are in log file `number`.
+    /// Returns the extent of the segment that these batches form in log file `number`.
     fn extent_of(&self, number: u32, run: &[&TailBatch], created: TimestampMs) -> SegmentExtent {
         let log = &self.config.commit;
         let id = u64::from(log.generation.0) << 48 | u64::from(log.log.0) << 32 | u64::from(number);

@@ -1,4 +1,4 @@
-//! Writes the table behind a log file that is to stay, durably, before any partition has a name for that file.
+//! Durably appends the table to a log file that will be linked, before any partition links it.
 
 use bytes::Bytes;
 
@@ -7,10 +7,10 @@ use crate::event::{FileError, FileOutcome};
 use crate::store::Store;
 use crate::store::token::StoreToken;
 
-/// Beside those of settle jobs.
+/// A file ID outside the range used by flush jobs.
 const FILE: FileId = FileId(1 << 31 | 1 << 29);
 
-/// One table on its way.
+/// A table write in progress.
 #[derive(Debug)]
 pub(super) struct Listing {
     pub(super) number: u32,
@@ -30,7 +30,7 @@ enum Step {
 }
 
 impl Listing {
-    /// For log file `number`, which has this path and ends at `position`.
+    /// Creates the table write for log file `number`, which is at `path` and ends at `position`.
     pub(super) const fn new(number: u32, path: String, position: u64, trailer: Bytes) -> Self {
         Self { number, path, position, trailer, step: Step::Open, is_under_way: false }
     }
@@ -53,10 +53,10 @@ impl Listing {
 }
 
 impl Store {
-    /// A step in writing a table has ended. Where there is no room for it, or the file cannot be opened, its batches are copied.
+    /// Handles the result of a step of a table write. If there is no space or the file cannot be opened, its batches are copied instead.
     ///
     /// # Errors
-    /// What failed, for people, when the disk cannot be trusted any more.
+    /// Returns a message for the operator if the disk can no longer be trusted.
     pub(in crate::store) fn handle_listing_step(
         &mut self,
         result: Result<FileOutcome, FileError>,

@@ -1,26 +1,26 @@
-//! What a log gets at present: small batches or large ones, with pauses or without.
+//! Classifies a log's current workload: small or large batches, with or without pauses.
 
 use super::SharingConfig;
 use crate::store::PartitionLimits;
 
-/// It is judged anew each time that one such part of a file was written,
+/// The workload is reclassified each time the file size divided by this has been written.
 const PARTS_OF_FILE: u64 = 8;
-/// and after so many groups without a large batch.
+/// The classification is reset after this many consecutive commit groups without a large batch.
 const SMALL_GROUPS_MAX: u32 = 32;
 
-/// The verdict on the last bytes, and the count for the next one.
+/// The classification of the last interval, and the counters for the next.
 #[derive(Debug, Default)]
 pub(super) struct Load {
     is_bulk: bool,
     is_busy: bool,
     bytes: u64,
     large_bytes: u64,
-    /// Of groups that left while another one was under way.
+    /// Bytes of commit groups whose write started while another was in flight.
     overlapping_bytes: u64,
     small_groups: u32,
 }
 
-/// What the batches of one group have in common.
+/// A summary of the batches of one commit group.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::store) struct Contents {
     batch_bytes_min: usize,
@@ -34,7 +34,7 @@ impl Contents {
         Self { batch_bytes_min, has_large: false, lifetime_ms: u64::MAX }
     }
 
-    /// One more batch, of a partition with these limits.
+    /// Adds a batch of a partition with these limits.
     pub(in crate::store) fn add(&mut self, bytes: usize, limits: &PartitionLimits) {
         self.has_large |= bytes >= self.batch_bytes_min;
         self.lifetime_ms = self.lifetime_ms.min(limits.lifetime_ms());
@@ -50,7 +50,7 @@ impl Load {
         self.is_busy
     }
 
-    /// A group of `bytes` has left.
+    /// Records that the write of a commit group of `bytes` has started.
     pub(super) fn note(
         &mut self,
         bytes: u64,

@@ -1,12 +1,12 @@
-//! Large batches are written once: a log file that consists mostly of those of one topic stays as it is, and becomes a segment of each
-//! partition that has enough of them. All else in it is settled or carried as from any other.
+//! Links log files as segments, so that large batches are written only once. A log file that consists mostly of one topic's large batches
+//! is kept and becomes a segment of each partition that has enough of them. Its other batches are flushed or relogged as usual.
 //!
-//! Nothing changes on the way of a record to its acknowledgement. A window that finds such a file writes a table behind it (`listing`), gives
-//! it a name in the directory of each of these partitions (`linking`), and only then logs their states. The filesystem counts the names:
-//! with the last one the file goes, or becomes a log file again (`removal`). What is left in a file of which little is needed is written anew
-//! (`sparse`).
+//! The path from a record to its acknowledgement is unchanged. A flush cycle that finds such a file appends a table to it (`listing`),
+//! hard-links it into the directory of each of these partitions (`linking`), and only then logs their states. The filesystem counts the
+//! links. With the last one the file is removed or reused as a log file (`removal`). The remaining data of a mostly unused file is
+//! rewritten (`sparse`).
 //!
-//! Reading order: this file, `load` (what comes in), `plan` (which files stay), then those.
+//! Reading order: this file, `load` (the incoming workload), `plan` (which files are linked), then the modules above.
 
 mod config;
 mod linking;
@@ -35,45 +35,45 @@ use super::Store;
 use crate::effect::Effects;
 use crate::time::Mono;
 
-/// Partitions whose names are being made at a time.
+/// Maximum number of partitions whose links are created concurrently.
 const LINKINGS_MAX: usize = 8;
-/// For as long as a log file that has stayed is made up for by one that comes back. Longer than between two looks of retention.
+/// How long a linked log file may be replaced by a reclaimed one. Longer than the retention check interval.
 const REPLACED_WITHIN: Duration = Duration::from_secs(60);
 
-/// Which log files may stay, and what is being done about those that do.
+/// The log files that may be linked as segments, and the work in progress on them.
 #[derive(Debug, Default)]
 pub(super) struct Sharing {
-    /// None where all batches are copied.
+    /// `None` if all batches are copied.
     config: Option<SharingConfig>,
     load: Load,
-    /// The files of this log that have groups and were not given back, oldest first.
+    /// The files of this log that have commit groups and are not released, oldest first.
     files: VecDeque<LogFile>,
     /// Tables to be written; the first is being written.
     listings: VecDeque<Listing>,
     linkings: [Option<Linking>; LINKINGS_MAX],
-    /// When files stayed lately, oldest first.
+    /// When files were recently linked, oldest first.
     stayed: VecDeque<Mono>,
 }
 
-/// What is known of a log file.
+/// Statistics and linking state of a log file.
 #[derive(Debug)]
 struct LogFile {
     number: u32,
-    /// Its groups.
+    /// The file's first and last commit group.
     first: Sequence,
     last: Sequence,
     bytes: u64,
     /// Bytes of large batches, by their partition.
     large: BTreeMap<PartitionId, u64>,
-    /// The shortest time after which the topic of one of its batches wants them gone.
+    /// The shortest record lifetime among the topics of its batches.
     lifetime_ms: u64,
-    /// What partitions are still to have of it; none until that is decided.
+    /// The planned parts that partitions have not linked yet. `None` until the file is planned.
     parts: Option<BTreeMap<PartitionId, Planned>>,
-    /// It may have other names: it is never written to again under its own.
+    /// The file may have other links, so it is never reused under its own name.
     is_linked: bool,
-    /// One of them is a segment.
+    /// One of its links has become a segment.
     has_stayed: bool,
-    /// Some of it was never written, and would be slow.
+    /// Part of the file was never written, so reusing it would be slow.
     is_left_early: bool,
 }
 
@@ -82,12 +82,13 @@ impl Sharing {
         Self { config, ..Self::default() }
     }
 
-    /// What the batches of the next group are added to.
+    /// Returns an empty summary to which the next commit group's batches are added.
     pub(super) fn contents(&self) -> Contents {
         Contents::new(self.config.as_ref())
     }
 
-    /// A group leaves for the log, which has files of `file_bytes`, while another one is under way or not.
+    /// Records that a commit group's write has started. `overlaps` is whether another write is in flight, and `file_bytes` is the log file
+    /// size.
     pub(super) fn note_group(
         &mut self,
         group: &GroupWrite,
@@ -104,7 +105,7 @@ impl Sharing {
                 bytes: 0,
                 large: BTreeMap::new(),
                 lifetime_ms: u64::MAX,
-                // The first one is smaller than those to come.
+                // The first file is smaller than later ones, so it is never linked.
                 parts: (group.file == 0).then(BTreeMap::new),
                 is_linked: false,
                 has_stayed: false,
@@ -122,40 +123,40 @@ impl Sharing {
         self.load.note(bytes, large_bytes, overlaps, (config, file_bytes));
     }
 
-    /// Whether the log gets mostly large batches, and its files may stay.
+    /// Returns whether the log receives mostly large batches, so that its files may be linked.
     pub(super) fn is_bulk(&self) -> bool {
         self.config.is_some() && self.load.is_bulk()
     }
 
-    /// Whether it gets them without a pause, too.
+    /// Returns whether the log receives mostly large batches, without pauses.
     pub(super) fn is_busy(&self) -> bool {
         self.is_bulk() && self.load.is_busy()
     }
 
-    /// The number of the log file in use.
+    /// Returns the number of the current log file.
     pub(super) fn file_in_use(&self) -> Option<u32> {
         self.files.back().map(|file| file.number)
     }
 
-    /// The rest of that one takes no groups.
+    /// Records that the rest of the current file stays unused.
     pub(super) fn note_left_early(&mut self) {
         if let Some(file) = self.files.back_mut() {
             file.is_left_early = true;
         }
     }
 
-    /// The oldest log file is given back. Whether it may be used again.
+    /// Releases the oldest log file. Returns whether it may be reused.
     pub(super) fn give_back(&mut self, number: u32) -> bool {
         let file = self.files.pop_front_if(|file| file.number == number);
         file.is_none_or(|file| !file.is_linked && !file.is_left_early)
     }
 
-    /// So many log files have stayed lately: as many former ones may be kept beside what the log may have, to be used next.
+    /// Returns how many log files were linked recently. That many spares may be kept on top of the log's limit.
     pub(super) fn stayed_lately(&self, now: Mono) -> usize {
         self.stayed.len() - self.stayed.partition_point(|&stayed| stayed + REPLACED_WITHIN <= now)
     }
 
-    /// A partition has a segment in log file `number`.
+    /// Records that log file `number` has become a segment of a partition.
     fn note_stayed(&mut self, number: u32, now: Mono) {
         if self.file(number).is_some_and(|file| !core::mem::replace(&mut file.has_stayed, true)) {
             self.stayed.drain(..self.stayed.len() - self.stayed_lately(now));
@@ -163,17 +164,17 @@ impl Sharing {
         }
     }
 
-    /// Whether a table is being written, or a name made.
+    /// Returns whether a table is being written or a link is being created.
     pub(super) fn is_working(&self) -> bool {
         !self.listings.is_empty() || self.linkings.iter().any(Option::is_some)
     }
 
-    /// Whether this segment of `partition` is being made, or any.
+    /// Returns whether the given segment of `partition`, or any for `None`, is being linked.
     pub(super) fn works_on(&self, partition: PartitionId, base: Option<Offset>) -> bool {
         self.begun(partition).any(|name| base.is_none_or(|base| base == name.base))
     }
 
-    /// The names that are being made for a partition.
+    /// Returns the names of the links being created for a partition.
     pub(super) fn begun(&self, partition: PartitionId) -> impl Iterator<Item = SegmentName> {
         self.linkings.iter().flatten().flat_map(move |linking| linking.names_in(partition))
     }
@@ -184,7 +185,7 @@ impl Sharing {
 }
 
 impl Store {
-    /// Starts the next step of all that has none under way.
+    /// Starts the next step of each idle table write and link job.
     pub(super) fn start_sharing_steps<M>(&mut self, effects: &mut Effects<M>) {
         if let Some(listing) = self.sharing.listings.front_mut() {
             listing.start_step(effects);

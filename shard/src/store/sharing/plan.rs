@@ -1,7 +1,8 @@
-//! Which log files stay, which partitions have a part in them, and what a window leaves alone because its file may stay later.
+//! Plans which log files are linked as segments, which partitions get a part of them, and which batches a flush cycle skips because their
+//! file may be linked later.
 //!
-//! All parts of a file are of one topic. So they are let go at about the same time, and deleting a topic gives all its room back, also
-//! on a full disk, where nothing can be copied.
+//! All parts of a file belong to one topic. They therefore expire at about the same time, and deleting a topic frees all its space, even on
+//! a full disk where nothing can be copied.
 
 use std::collections::BTreeMap;
 
@@ -15,19 +16,19 @@ use crate::partition::Partition;
 use crate::partition::tail::{LogPlace, TailBatch};
 use crate::store::{Resident, Store};
 
-/// Nobody waits for a file in which more partitions have large batches.
+/// A flush cycle does not wait for a file in which more partitions than this have large batches.
 const PARTITIONS_MAX: usize = 256;
 
-/// What a partition is to have of a file.
+/// A partition's planned part of a file.
 #[derive(Debug)]
 pub(super) struct Planned {
     pub(super) part: Part,
-    /// The offset behind its last record.
+    /// The offset after the part's last record.
     pub(super) end: Offset,
 }
 
 impl LogFile {
-    /// The topic with the most bytes in large batches, and these.
+    /// Returns the topic with the most bytes in large batches, and that byte count.
     fn main_topic(&self) -> Option<(TopicId, u64)> {
         let mut topics: Vec<(TopicId, u64)> = Vec::new();
         for (id, &bytes) in &self.large {
@@ -39,7 +40,7 @@ impl LogFile {
         topics.into_iter().max_by_key(|&(_, bytes)| bytes)
     }
 
-    /// Whether it may come to stay, as far as it is written. Its first groups say little.
+    /// Returns whether the file may get linked, judging by what is written so far. Its first commit groups are not representative.
     fn is_promising(&self, config: &SharingConfig, file_bytes: u64) -> bool {
         let is_most = || self.main_topic().is_some_and(|(_, bytes)| config.is_most(bytes, self.bytes));
         self.parts.is_none()
@@ -49,8 +50,8 @@ impl LogFile {
 }
 
 impl Store {
-    /// The first group of a log file that may stay once it is full and all of it is committed. Large batches from there on are not copied
-    /// while there is memory to wait, and log.
+    /// Returns the first commit group of a log file that may be linked once it is full and committed. Large batches from there on are not
+    /// copied as long as memory and log space allow waiting.
     pub(in crate::store) fn awaited_file(&self) -> Option<Sequence> {
         let config = self.sharing.config.as_ref().filter(|_| self.sharing.is_bulk())?;
         let file_bytes = self.config.commit.file_bytes;
@@ -66,7 +67,7 @@ impl Store {
         files.find(|file| !self.is_complete(file) || !is_committed(file)).map(|file| file.first)
     }
 
-    /// Decides what becomes of the log files that end by `upto`, and has the tables written of those that stay.
+    /// Plans the log files that end at or before `upto`, and queues the table writes of those to be linked.
     pub(in crate::store) fn plan_files(&mut self, upto: Sequence) {
         for place in 0..self.sharing.files.len() {
             let file = &self.sharing.files[place];
@@ -86,8 +87,8 @@ impl Store {
         }
     }
 
-    /// Says up to which of a partition's batches a window copies them. `left_behind` is where
-    /// the window ends if it [waits for a file](Self::awaited_file).
+    /// Returns a predicate for the batches of a partition that a flush cycle copies. `left_behind` is where the cycle ends if it [waits for
+    /// a file](Self::awaited_file).
     pub(in crate::store) fn copies_batch(
         &self,
         id: PartitionId,
@@ -106,8 +107,8 @@ impl Store {
         }
     }
 
-    /// The file in which a partition has a part that begins with its oldest batches from `base` on, and these, if they still are what
-    /// its table says.
+    /// Returns the file in which the partition has a planned part starting at `base`, and the part's batches, if they still match the
+    /// file's table.
     pub(super) fn part_at(&self, id: PartitionId, base: Offset) -> Option<(u32, Vec<&TailBatch>)> {
         let partition = self.partition(id)?;
         self.sharing.files.iter().find_map(|file| {
@@ -120,7 +121,7 @@ impl Store {
         })
     }
 
-    /// Whether a group in a later file is durable: no start cuts this one, or writes any of it again.
+    /// Returns whether a commit group in a later file is durable, so that recovery never truncates or rewrites this file.
     fn is_complete(&self, file: &LogFile) -> bool {
         file.last < self.commit.mark()
     }
@@ -129,7 +130,7 @@ impl Store {
         self.settling.states_bytes() <= config.states_bytes_max
     }
 
-    /// What partitions get of a file, if that is enough for it to stay.
+    /// Returns the partitions' parts of a file, if they are large enough for it to be linked.
     fn parts_of(&self, file: &LogFile) -> Option<BTreeMap<PartitionId, Planned>> {
         let config = self.sharing.config.as_ref().filter(|config| self.has_room_for_parts(config))?;
         let (topic, _) = file.main_topic()?;
@@ -148,7 +149,7 @@ impl Store {
 
     fn part_of(&self, here: &Resident, file: &LogFile, config: &SharingConfig) -> Option<Planned> {
         let Resident { partition, limits, .. } = here;
-        // What else is in the file stays as long as the part does. Compaction would write it anew anyway.
+        // The rest of the file lives as long as this part does. A compacted partition would rewrite the part anyway.
         let can = limits.lifetime_ms() <= file.lifetime_ms && limits.compaction.is_none();
         if !can || partition.is_damaged() || partition.id() == PartitionId::METADATA {
             return None;
@@ -161,7 +162,7 @@ impl Store {
         (bytes_min..=limits.segment_bytes).contains(&part.bytes()).then_some(Planned { part, end })
     }
 
-    /// The batches of a partition that are to be settled and stand in this file, as far as they follow each other.
+    /// Returns the partition's consecutive unflushed batches in this file.
     fn run_in<'a>(
         &self,
         partition: &'a Partition,

@@ -1,8 +1,8 @@
-//! Finds shared files of which little is needed: partitions have moved away, or let their records go much earlier than the others. What is
-//! left there is written anew by a [compaction](crate::store::compaction) that leaves nothing out, and the file goes.
+//! Finds linked files that are mostly unused, because partitions have moved away or deleted their records much earlier than the others. A
+//! [compaction](crate::store::compaction) that drops nothing rewrites the remaining data, and the file is removed.
 //!
-//! A shard counts the bytes of its own partitions. After a start with another number of shards, others have parts of the same files: the
-//! filesystem says how many, and they are taken to be as large.
+//! A shard counts the bytes of its own partitions. After a restart with a different number of shards, other shards have parts of the same
+//! files. The link count gives their number, and they are assumed to be of the same size.
 
 use core::ops::Bound;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,45 +19,45 @@ use crate::store::Store;
 use crate::store::token::StoreToken;
 use crate::time::Mono;
 
-/// Segments and partitions counted in one turn; those of one partition go together.
+/// Number of segments and partitions counted per iteration. A partition's segments are counted together.
 const COUNTED_PER_TURN: usize = 2_000;
-/// Files that are emptied at a time: each gives its room back only when all that is needed of it exists twice.
+/// Maximum number of files emptied at a time. A file's space is freed only once all its live data exists twice.
 const FILES_MAX: usize = 32;
 
-/// The looks for such files, and what they found.
+/// The state and results of the scan for mostly unused files.
 #[derive(Debug)]
 pub(in crate::store) struct Sparse {
-    /// Also where nothing is shared any more: what was, is still there.
+    /// Needed even if linking is disabled, because earlier linked files still exist.
     config: SharingConfig,
-    /// Shared files may have lost parts since the last look began.
+    /// Linked files may have lost parts since the last scan began.
     is_wanted: bool,
     due: Option<Mono>,
-    /// The last partition that the look under way has counted.
+    /// The last partition that the current scan has counted.
     counted: Option<PartitionId>,
-    /// What is needed of each file, so far.
+    /// The live data of each file, as counted so far.
     needed: BTreeMap<SharedFile, Needed>,
-    /// Found by the last look: the other parts may be about to go.
+    /// Files found by the last scan. Their other parts may be about to expire.
     suspects: BTreeSet<SharedFile>,
-    /// Found by the last two; their names are to be counted.
+    /// Files found by the last two scans, whose link count is to be queried.
     uncounted: Vec<(SharedFile, Needed)>,
     counting: Option<(SharedFile, Needed)>,
-    /// To be emptied.
+    /// Files waiting to be emptied.
     found: BTreeSet<SharedFile>,
-    /// Being emptied.
+    /// Files being emptied.
     in_hand: BTreeSet<SharedFile>,
 }
 
-/// What the partitions of this shard have in a file.
+/// The live data that this shard's partitions have in a file.
 #[derive(Clone, Copy, Debug)]
 struct Needed {
     bytes: u64,
     names: u64,
-    /// One of them.
+    /// One of the file's links.
     name: (PartitionId, SegmentName),
 }
 
 impl Sparse {
-    /// `has_shared` says whether a start has found shared segments.
+    /// Creates the scan state. `has_shared` is whether recovery found linked segments.
     pub(in crate::store) fn new(config: Option<SharingConfig>, has_shared: bool) -> Self {
         Self {
             config: config.unwrap_or_else(|| SharingConfig::within(0)),
@@ -73,27 +73,27 @@ impl Sparse {
         }
     }
 
-    /// A shared segment goes.
+    /// Requests a scan because a linked segment is being removed.
     pub(in crate::store) const fn want(&mut self) {
         self.is_wanted = true;
     }
 
-    /// When there is something to do although nothing happens.
+    /// Returns when the next scan is due.
     pub(in crate::store) const fn deadline(&self) -> Option<Mono> {
         self.due
     }
 
-    /// Whether there is anything to be written anew.
+    /// Returns whether any file needs rewriting.
     pub(in crate::store) fn has_found(&self) -> bool {
         !self.found.is_empty() || !self.in_hand.is_empty()
     }
 
-    /// Nothing more can be done about the files in hand: the next ones.
+    /// Moves on to the next files once nothing more can be done for the current ones.
     pub(in crate::store) fn take_next(&mut self) {
         self.in_hand = core::iter::from_fn(|| self.found.pop_first()).take(FILES_MAX).collect();
     }
 
-    /// The segments of a partition in the files in hand; none if there are none.
+    /// Returns the partition's segments in the files being emptied, or `None` if there are none.
     pub(in crate::store) fn segments_of(&self, partition: &Partition) -> Option<Vec<SegmentExtent>> {
         let extents = if self.in_hand.is_empty() { &[] } else { partition.segments().extents() };
         let is_in_hand =
@@ -114,7 +114,7 @@ impl Sparse {
 }
 
 impl Store {
-    /// Goes on with the look for such files, if one is due.
+    /// Continues the scan for mostly unused files, if one is due.
     pub(in crate::store) fn look_for_sparse<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         if self.sparse.due.is_some_and(|due| due <= now) {
             self.count_needed();
@@ -132,7 +132,7 @@ impl Store {
         }
     }
 
-    /// The names of a file were counted, or it is gone.
+    /// Handles the result of a link count query. The file may be gone.
     pub(in crate::store) fn handle_names_counted(&mut self, result: &Result<FileOutcome, FileError>) {
         let sparse = &mut self.sparse;
         let (file, Needed { bytes, names, .. }) = sparse.counting.take().expect("they were asked for");

@@ -1,4 +1,4 @@
-//! Every setting of a broker: its name in the file, its flag, its unit, its default, and how it is read.
+//! The table of broker settings, with the name, flag, unit, default and parser of each.
 
 pub(in crate::cli) mod traces;
 pub(in crate::cli) mod transactions;
@@ -27,24 +27,24 @@ pub(in crate::cli) struct Key {
     pub(in crate::cli) name: &'static str,
     /// The flag of `serve` that sets it.
     pub(in crate::cli) flag: &'static str,
-    /// In what it is given.
+    /// The unit or format of the value.
     pub(in crate::cli) unit: &'static str,
-    /// What it is where nobody sets it.
+    /// The value used if the setting is not set.
     pub(in crate::cli) default: &'static str,
-    /// What it decides, in a few words.
+    /// A short description.
     pub(in crate::cli) what: &'static str,
-    /// Whether a text is one of its values.
+    /// Validates a value of this setting.
     pub(in crate::cli) check: fn(&str) -> Result<(), String>,
 }
 
-/// All of them, by section.
+/// All settings, ordered by section.
 pub(in crate::cli) const KEYS: &[Key] = &[
     Key {
         name: "node.id",
         flag: "--node-id",
         unit: "number",
         default: "1",
-        what: "number of this node in its cluster; unless it is set, the one that its data directory has, or that --join brings",
+        what: "id of this node in its cluster; if unset, the id stored in the data directory or assigned by --join",
         check: |text| parse_node(text).map(drop),
     },
     Key {
@@ -84,7 +84,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--driver",
         unit: "uring, epoll or auto",
         default: "auto",
-        what: "what carries out IO; auto is io_uring where it can be had, else epoll",
+        what: "IO driver; auto is io_uring if available, else epoll",
         check: |text| parse_auto(text, parse_driver).map(drop),
     },
     Key {
@@ -92,7 +92,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--peers",
         unit: "ID@ADDR,…",
         default: "",
-        what: "the nodes that found a cluster together, and where they are found; this one may be among them",
+        what: "initial nodes of the cluster with their addresses; may include this node",
         check: |text| parse_peers(text).map(drop),
     },
     Key {
@@ -100,7 +100,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--join",
         unit: "ADDR,…",
         default: "",
-        what: "where nodes of a cluster listen for others: a node with an empty data directory joins it",
+        what: "RPC addresses of an existing cluster, which a node with an empty data directory joins",
         check: |text| parse_join(text).map(drop),
     },
     Key {
@@ -108,7 +108,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--rack",
         unit: "name",
         default: "",
-        what: "what fails together with this node: copies of a partition go to different racks",
+        what: "failure domain of this node: replicas of a partition are placed in different racks",
         check: |text| if text.is_empty() { Ok(()) } else { check_rack(text) },
     },
     Key {
@@ -140,7 +140,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--advertise",
         unit: "host or host:port",
         default: "",
-        what: "where Kafka clients are told to connect, instead of the address that they have used",
+        what: "address advertised to Kafka clients, instead of the one that they connected to",
         check: |text| parse_advertised(text).map(drop),
     },
     Key {
@@ -156,7 +156,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--http-names",
         unit: "names with commas between them",
         default: "",
-        what: "host names, besides this host's own, under which browsers may ask for it",
+        what: "host names, besides this host's own, that browsers may use to reach this node",
         check: |_| Ok(()),
     },
     Key {
@@ -180,7 +180,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--connections-per-address",
         unit: "connections or off",
         default: "off",
-        what: "how many of them may come from one address (max.connections.per.ip)",
+        what: "how many client connections may come from one address (max.connections.per.ip)",
         check: |text| parse_rate(text).map(drop),
     },
     Key {
@@ -204,7 +204,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--tls",
         unit: "optional or required",
         default: "optional",
-        what: "whether the ports for native clients, HTTP and other nodes take TLS alone, if there is a certificate",
+        what: "whether the ports for native clients, HTTP and other nodes accept only TLS, if there is a certificate",
         check: |text| parse_tls(text).map(drop),
     },
     Key {
@@ -212,7 +212,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--tls-cert",
         unit: "path",
         default: "",
-        what: "certificate of this node and those that vouch for it, as PEM, or PKCS12 with the key",
+        what: "certificate chain of this node, as PEM, or PKCS12 with the key",
         check: check_path,
     },
     Key {
@@ -220,7 +220,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--tls-key",
         unit: "path",
         default: "",
-        what: "its key",
+        what: "private key of the certificate",
         check: check_path,
     },
     Key {
@@ -236,7 +236,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--tls-client-ca",
         unit: "path",
         default: "",
-        what: "authorities of which clients need a certificate",
+        what: "certificate authorities from which clients must present a certificate",
         check: check_path,
     },
     Key {
@@ -244,7 +244,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--tls-node-ca",
         unit: "path",
         default: "",
-        what: "authorities of the certificates of nodes, which then connect to each other with TLS",
+        what: "certificate authorities for node certificates; if set, nodes connect to each other with TLS",
         check: check_path,
     },
     Key {
@@ -268,7 +268,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--tls-user-rules",
         unit: "rules",
         default: "DEFAULT",
-        what: "which user a client with a certificate is (ssl.principal.mapping.rules)",
+        what: "rules that map a client certificate to a user (ssl.principal.mapping.rules)",
         check: |text| UserRules::parse(text).map(drop),
     },
     Key {
@@ -276,7 +276,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--catch-up-rate",
         unit: "bytes a second",
         default: "32MiB",
-        what: "how fast each shard reads old records for copies on other nodes that lack them",
+        what: "how fast each shard reads old records for replicas that are catching up",
         check: |text| parse_size(text).map(drop),
     },
     Key {
@@ -292,7 +292,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--topic-partitions",
         unit: "number",
         default: "1",
-        what: "partitions of a topic for which a Kafka client does not say how many (num.partitions)",
+        what: "number of partitions of a new topic if the Kafka client does not specify one (num.partitions)",
         check: |text| parse_partitions(text).map(drop),
     },
     Key {
@@ -332,7 +332,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--group-consumer-session-timeout",
         unit: "time",
         default: "45s",
-        what: "after so much silence others get such a consumer's partitions (group.consumer.session.timeout.ms)",
+        what: "time without a heartbeat after which such a consumer's partitions are reassigned (group.consumer.session.timeout.ms)",
         check: |text| parse_span(text).map(drop),
     },
     Key {
@@ -348,7 +348,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--group-offsets-retention",
         unit: "time",
         default: "7d",
-        what: "how long committed offsets are kept that no consumer needs (offsets.retention.minutes)",
+        what: "how long unused committed offsets are retained (offsets.retention.minutes)",
         check: |text| parse_span(text).map(drop),
     },
     transactions::TIMEOUT_MAX,
@@ -357,7 +357,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--memory",
         unit: "bytes or auto",
         default: "auto",
-        what: "memory of each shard for records; auto is a part of what is free",
+        what: "memory of each shard for records; auto is a fraction of free memory",
         check: |text| parse_auto(text, parse_size).map(drop),
     },
     Key {
@@ -365,7 +365,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--log-size",
         unit: "bytes",
         default: "1GiB",
-        what: "log of each shard",
+        what: "size of each shard's log",
         check: |text| parse_size(text).map(drop),
     },
     Key {
@@ -373,7 +373,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--groups-in-flight",
         unit: "groups or auto",
         default: "auto",
-        what: "writes to each shard's log at the same time; auto is what `tune disk` found, else 4",
+        what: "concurrent writes to each shard's log; auto is what `tune disk` found, else 4",
         check: |text| parse_auto(text, parse_groups_in_flight).map(drop),
     },
     Key {
@@ -381,7 +381,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--group-size",
         unit: "bytes or auto",
         default: "auto",
-        what: "largest of these writes; auto is what `tune disk` found, else 1MiB",
+        what: "maximum size of a log write; auto is what `tune disk` found, else 1MiB",
         check: |text| parse_auto(text, parse_group_size).map(drop),
     },
     Key {
@@ -397,7 +397,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--hot-share",
         unit: "percent",
         default: "auto",
-        what: "throttle a hot partition that shares its shard down to this part of its rate; auto only bounds its queue, 100 does neither",
+        what: "throttle a hot partition that shares its shard down to this percentage of its rate; auto only bounds its queue, 100 does neither",
         check: |text| parse_auto(text, ringmain_commands::number::within(1..=100_u8)).map(drop),
     },
     Key {
@@ -405,7 +405,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         flag: "--scrub-rate",
         unit: "bytes a second",
         default: "16MiB",
-        what: "how fast each shard reads its segments to find rot",
+        what: "how fast each shard reads its segments to detect corruption",
         check: |text| parse_size(text).map(drop),
     },
     Key {
@@ -423,20 +423,20 @@ pub(in crate::cli) const KEYS: &[Key] = &[
 ];
 
 impl Key {
-    /// The variable of the environment that sets it.
+    /// Returns the name of the environment variable for this setting.
     pub(in crate::cli) fn variable(&self) -> String {
         format!("RINGMAIN_{}", self.name.replace('.', "__").to_uppercase())
     }
 }
 
-/// The setting of that name.
+/// Returns the setting with the given name.
 pub(in crate::cli) fn find(name: &str) -> Option<&'static Key> {
     KEYS.iter().find(|key| key.name == name)
 }
 
-/// `off` or microseconds.
+/// Parses `off` or a number of microseconds.
 pub(in crate::cli) fn parse_spin(text: &str) -> Result<Duration, String> {
-    /// More would be a core that never sleeps.
+    /// With a higher value the core would never sleep.
     const MICROSECONDS_MAX: u64 = 1_000_000;
     if text == "off" {
         return Ok(Duration::ZERO);
@@ -447,9 +447,9 @@ pub(in crate::cli) fn parse_spin(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// `off`, or how often a second.
+/// Parses `off` or a rate per second.
 pub(in crate::cli) fn parse_rate(text: &str) -> Result<Option<NonZeroU32>, String> {
-    /// More than any host answers.
+    /// Higher than any host can serve.
     const PER_SECOND_MAX: u32 = 10_000_000;
     if text == "off" {
         return Ok(None);
@@ -460,7 +460,7 @@ pub(in crate::cli) fn parse_rate(text: &str) -> Result<Option<NonZeroU32>, Strin
     }
 }
 
-/// None for `auto`.
+/// Returns `None` for `auto` and parses any other value with `parse`.
 pub(in crate::cli) fn parse_auto<T>(
     text: &str,
     parse: impl Fn(&str) -> Result<T, String>,
@@ -471,13 +471,13 @@ pub(in crate::cli) fn parse_auto<T>(
     }
 }
 
-/// What carries out IO.
+/// Parses the name of an IO driver.
 pub(in crate::cli) fn parse_driver(text: &str) -> Result<Driver, String> {
     let known = [Driver::Uring, Driver::Epoll].into_iter().find(|driver| driver.to_string() == text);
     known.ok_or_else(|| "expected uring or epoll".to_owned())
 }
 
-/// Who has to log in.
+/// Parses the authentication mode.
 pub(in crate::cli) fn parse_demand(text: &str) -> Result<Demand, String> {
     match text {
         "off" => Ok(Demand::Off),
@@ -487,7 +487,7 @@ pub(in crate::cli) fn parse_demand(text: &str) -> Result<Demand, String> {
     }
 }
 
-/// A number of shards.
+/// Parses a number of shards.
 pub(in crate::cli) fn parse_shards(text: &str) -> Result<u16, String> {
     match text.parse() {
         Ok(shards @ 1..=1024) => Ok(shards),
@@ -495,7 +495,7 @@ pub(in crate::cli) fn parse_shards(text: &str) -> Result<u16, String> {
     }
 }
 
-/// A number of partitions.
+/// Parses a number of partitions.
 pub(in crate::cli) fn parse_partitions(text: &str) -> Result<u32, String> {
     match text.parse() {
         Ok(partitions @ 1..=PARTITIONS_MAX) => Ok(partitions),
@@ -503,7 +503,7 @@ pub(in crate::cli) fn parse_partitions(text: &str) -> Result<u32, String> {
     }
 }
 
-/// A number of consumers.
+/// Parses a number of group members.
 pub(in crate::cli) fn parse_members(text: &str) -> Result<usize, String> {
     match text.parse() {
         Ok(members @ 1..=1_000_000) => Ok(members),
@@ -511,14 +511,14 @@ pub(in crate::cli) fn parse_members(text: &str) -> Result<usize, String> {
     }
 }
 
-/// A length of time, as clients give it in milliseconds.
+/// Parses a duration of the kind that clients specify in milliseconds.
 pub(in crate::cli) fn parse_span(text: &str) -> Result<Duration, String> {
     parse_duration(text)
 }
 
-/// How often consumers send heartbeats.
+/// Parses the consumer heartbeat interval.
 pub(in crate::cli) fn parse_heartbeat_interval(text: &str) -> Result<Duration, String> {
-    /// Clients that are told less hardly do anything else.
+    /// With a shorter interval, clients would do little but send heartbeats.
     const INTERVAL_MIN: Duration = Duration::from_millis(100);
     match parse_duration(text)? {
         often if often < INTERVAL_MIN => Err("expected 100ms or more".to_owned()),
@@ -526,7 +526,7 @@ pub(in crate::cli) fn parse_heartbeat_interval(text: &str) -> Result<Duration, S
     }
 }
 
-/// A number of groups in flight.
+/// Parses the number of commit groups in flight.
 pub(in crate::cli) fn parse_groups_in_flight(text: &str) -> Result<usize, String> {
     match text.parse() {
         Ok(groups @ 1..=64) => Ok(groups),
@@ -534,7 +534,7 @@ pub(in crate::cli) fn parse_groups_in_flight(text: &str) -> Result<usize, String
     }
 }
 
-/// The size of a group in whole blocks.
+/// Parses the size of a commit group, which must be a whole number of blocks.
 pub(in crate::cli) fn parse_group_size(text: &str) -> Result<usize, String> {
     match parse_size(text)? {
         bytes if bytes % 4096 == 0 && (64 << 10..=1 << 20).contains(&bytes) => Ok(bytes as usize),
@@ -542,17 +542,17 @@ pub(in crate::cli) fn parse_group_size(text: &str) -> Result<usize, String> {
     }
 }
 
-/// `true` or `false`.
+/// Parses `true` or `false`.
 pub(in crate::cli) fn parse_bool(text: &str) -> Result<bool, String> {
     text.parse().map_err(|_| "expected true or false".to_owned())
 }
 
-/// A path where one is given.
+/// Validates an optional path. An empty value is accepted.
 fn check_path(text: &str) -> Result<(), String> {
     if text.is_empty() { Ok(()) } else { parse_path(text).map(drop) }
 }
 
-/// Whether nothing else than TLS is taken.
+/// Parses the TLS mode. Returns `true` if TLS is required.
 pub(in crate::cli) fn parse_tls(text: &str) -> Result<bool, String> {
     match text {
         "optional" => Ok(false),
@@ -561,7 +561,7 @@ pub(in crate::cli) fn parse_tls(text: &str) -> Result<bool, String> {
     }
 }
 
-/// A path. One with a mark for what is no text is not the one that was given.
+/// Parses a path. Rejects one that contains U+FFFD, because lossy UTF-8 conversion has altered it.
 pub(in crate::cli) fn parse_path(text: &str) -> Result<PathBuf, String> {
     match text {
         "" => Err("expected a path, as in /var/lib/ringmain".to_owned()),

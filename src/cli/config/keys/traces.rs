@@ -9,8 +9,8 @@ pub(in crate::cli) const URL: Key = Key {
     flag: "--traces",
     unit: "URL or off",
     default: "off",
-    what: "the collector that takes spans of sampled records, by OTLP over HTTP",
-    // `serve` and `config lint` check it. Here a wrong one would be printed, with the login that may be in it.
+    what: "collector that receives spans of sampled records, with OTLP over HTTP",
+    // Validated by `serve` and `config lint`. An error here would print the URL, which may contain credentials.
     check: |_| Ok(()),
 };
 
@@ -19,7 +19,7 @@ pub(in crate::cli) const HEADERS_FILE: Key = Key {
     flag: "--traces-headers-file",
     unit: "path",
     default: "",
-    what: "file with headers for the collector, such as a login: a line for each, as in Name: value",
+    what: "file with headers for the collector, such as credentials: one per line, as in Name: value",
     check: check_path,
 };
 
@@ -28,7 +28,7 @@ pub(in crate::cli) const CA: Key = Key {
     flag: "--traces-ca",
     unit: "path",
     default: "",
-    what: "authorities of the collector's certificate, instead of those that the host trusts",
+    what: "certificate authorities for the collector's certificate, instead of those that the host trusts",
     check: check_path,
 };
 
@@ -37,11 +37,11 @@ pub(in crate::cli) const RATE: Key = Key {
     flag: "--traces-rate",
     unit: "spans a second",
     default: "1000",
-    what: "how many spans each shard makes at most",
+    what: "maximum rate at which each shard creates spans",
     check: |text| parse_rate(text).map(drop),
 };
 
-/// Spans a second.
+/// Parses a rate in spans per second.
 pub(in crate::cli) fn parse_rate(text: &str) -> Result<u32, String> {
     TraceSettings::check_rate(text.parse().unwrap_or(0))
 }

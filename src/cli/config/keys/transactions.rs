@@ -15,7 +15,7 @@ pub(in crate::cli) const TIMEOUT_MAX: Key = Key {
     check: |text| parse_timeout_max(text).map(drop),
 };
 
-/// A time that Kafka's protocol can carry.
+/// Parses a timeout, which must be representable in the Kafka protocol.
 pub(in crate::cli) fn parse_timeout_max(text: &str) -> Result<Duration, String> {
     let timeout = parse_duration(text)?;
     let fits = i32::try_from(timeout.as_millis()).is_ok_and(|ms| ms > 0);

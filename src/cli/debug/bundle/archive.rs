@@ -1,4 +1,4 @@
-//! Files as one `.tar.gz`: POSIX ustar, which every `tar` reads.
+//! Writes files to a `.tar.gz` archive in the POSIX ustar format, which every `tar` reads.
 
 use std::io::{self, Write};
 
@@ -7,13 +7,13 @@ use flate2::write::GzEncoder;
 
 const BLOCK_BYTES: usize = 512;
 const NAME_BYTES_MAX: usize = 100;
-/// What eleven octal digits hold, of sizes and of times.
+/// The largest size or time that fits in eleven octal digits.
 const NUMBER_MAX: u64 = (1 << 33) - 1;
 
-/// Writes `files`, by name, into one `folder`. Once unpacked, they are for their owner alone.
+/// Writes `files` (name and contents) into one `folder`. Only the owner can access the unpacked files.
 ///
 /// # Errors
-/// Those of `out`, and when a name or a file is too long for the format.
+/// Returns an error if writing to `out` fails, or if a name or a file is too long for the format.
 pub(super) fn write<'a>(
     out: impl Write,
     folder: &str,
@@ -31,7 +31,7 @@ pub(super) fn write<'a>(
     out.finish()?.flush()
 }
 
-/// Of a file, or of a folder where the name ends in a slash.
+/// Builds the header of a file, or of a directory if the name ends in a slash.
 fn header(name: &str, bytes: u64, modified_seconds: u64) -> io::Result<[u8; BLOCK_BYTES]> {
     if name.len() > NAME_BYTES_MAX || bytes > NUMBER_MAX {
         return Err(io::Error::other(format!("{name} does not fit into an archive")));
@@ -48,7 +48,7 @@ fn header(name: &str, bytes: u64, modified_seconds: u64) -> io::Result<[u8; BLOC
     put(&mut block, 156, kind);
     put(&mut block, 257, "ustar");
     put(&mut block, 263, "00");
-    // The sum counts its own place as spaces.
+    // The checksum is computed with its own field filled with spaces.
     put(&mut block, 148, "        ");
     let sum: u32 = block.iter().map(|&byte| u32::from(byte)).sum();
     put(&mut block, 148, &format!("{sum:06o}\0"));

@@ -1,6 +1,6 @@
-//! What is the same on all nodes: topics, groups, transactions, and who may do what.
+//! Collects cluster-wide state for a bundle: topics, groups, transactions, users, ACLs and quotas.
 //!
-//! Only documents go into the bundle that have no place for a record, a key or a password.
+//! The bundle only includes documents that have no field for a record, a key or a password.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,17 +20,17 @@ use tokio::task::JoinSet;
 
 use super::contents::Contents;
 
-/// Topics or groups that are asked about at once.
+/// The maximum number of concurrent requests about topics or groups.
 const QUESTIONS_MAX: usize = 32;
-/// A question that others wait for gets one of so many parts of the patience.
+/// A request that others are queued behind gets the timeout divided by this number.
 const TURNS: u32 = 5;
-/// So many are named of those that are missing for one reason.
+/// The maximum number of missing items that are listed by name for one reason.
 const NAMED_MAX: usize = 5;
 
-/// What was said of each, by name; none where no time was left to ask.
+/// The result for each name, or `None` if no time was left to send the request.
 type Answers<T> = BTreeMap<String, Option<Result<T, ClientError>>>;
 
-/// Adds all of it. No part waits for another, and none for longer than twice `patience`.
+/// Adds all cluster-wide state. The parts run concurrently, and each takes at most twice `patience`.
 pub(super) async fn gather(contents: &mut Contents, client: &Client, patience: Duration) {
     let (topics, groups, transactions, users, acls, quotas) = tokio::join!(
         topics(client, patience),
@@ -52,9 +52,13 @@ pub(super) async fn gather(contents: &mut Contents, client: &Client, patience: D
     );
     let users = users.map(UsersDocument::new);
     contents.add("users.json", "names of users, and how they log in", users.map_err(Failure::from));
-    contents.add("permissions.json", "who may do what", acls.map(AclsDocument::new).map_err(Failure::from));
+    contents.add(
+        "permissions.json",
+        "access control lists",
+        acls.map(AclsDocument::new).map_err(Failure::from),
+    );
     let quotas = quotas.map(|told| QuotasDocument::new(&told.quotas));
-    contents.add("quotas.json", "who may take how much", quotas.map_err(Failure::from));
+    contents.add("quotas.json", "client quotas", quotas.map_err(Failure::from));
 }
 
 async fn topics(client: &Client, patience: Duration) -> Contents {
@@ -70,7 +74,7 @@ async fn topics(client: &Client, patience: Duration) -> Contents {
     let names =
         || known.iter().map(|topic| (topic.name.clone(), (client.clone(), topic.name.clone()))).collect();
     let whole = known.iter().map(|topic| (topic.name.clone(), (client.clone(), topic.clone()))).collect();
-    // Apart, because a partition without a leader keeps only its offsets waiting.
+    // Separate requests, so that a leaderless partition only delays its offsets.
     let (described, replicas, ends, sizes) = tokio::join!(
         ask_each(names(), patience, |(client, name): (Client, String)| async move {
             client.describe_topic(&name).await
@@ -135,7 +139,7 @@ async fn groups(client: &Client, patience: Duration) -> Contents {
     contents
 }
 
-/// Asks about each of these, some at a time, for `patience` in all.
+/// Runs `ask` for each item with bounded concurrency, within `patience` in total.
 async fn ask_each<Q, T, F>(
     questions: Vec<(String, Q)>,
     patience: Duration,
@@ -163,7 +167,7 @@ where
     answers
 }
 
-/// How long the next of so many questions may take. The last ones keep no other from being asked.
+/// Returns the timeout of the next request, given the number remaining. The last requests block no others, so they get all the time left.
 fn time_for(questions: usize, left: Duration, patience: Duration) -> Duration {
     if questions > QUESTIONS_MAX { left.min(patience / TURNS) } else { left }
 }
@@ -179,12 +183,12 @@ fn no_answer() -> ClientError {
     ClientError::TimedOut { waited_for: "an answer".to_owned() }
 }
 
-/// Why the offsets of a partition are not known.
+/// Returns the error for a partition whose offsets are unknown.
 fn untold() -> ClientError {
-    ClientError::Refused { code: ErrorCode::TimedOut, message: "no leader has told them".to_owned() }
+    ClientError::Refused { code: ErrorCode::TimedOut, message: "no leader has reported them".to_owned() }
 }
 
-/// The answers that there are. The others are missing, in one line for each kind of reason.
+/// Returns the successful responses. Records the failures as missing, one line per error code.
 fn answered<T>(contents: &mut Contents, what: &str, answers: Answers<T>) -> BTreeMap<String, T> {
     let mut found = BTreeMap::new();
     let mut failed: BTreeMap<Option<&str>, (Vec<String>, Option<ClientError>)> = BTreeMap::new();

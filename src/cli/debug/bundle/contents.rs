@@ -1,4 +1,4 @@
-//! What a bundle has and what it lacks, and the list of both.
+//! The files of a bundle, the items missing from it, and the manifest that lists both.
 
 use std::fmt::Write;
 
@@ -7,7 +7,7 @@ use ringmain_commands::output::Table;
 use ringmain_wire::plural::size;
 use serde::Serialize;
 
-/// What whoever passes a bundle on has to know.
+/// The privacy notice for users who share a bundle.
 const PROMISE: &str = "\
 Not in it: records, their keys and headers, passwords, keys of certificates, logs.
 In it: names of topics, groups, transactions, users and clients, addresses, paths.
@@ -20,7 +20,7 @@ pub(super) struct Contents {
     pub(super) missing: Vec<Missing>,
 }
 
-/// A file in a bundle. Fields may only be added: programs read them.
+/// A file in a bundle. Programs parse it, so fields may only be added.
 #[derive(Debug, Serialize)]
 pub(super) struct Entry {
     pub(super) name: String,
@@ -30,7 +30,7 @@ pub(super) struct Entry {
     pub(super) text: String,
 }
 
-/// Something that could not be had. Fields may only be added.
+/// An item that could not be collected. Fields may only be added.
 #[derive(Debug, Serialize)]
 pub(super) struct Missing {
     pub(super) what: String,
@@ -38,7 +38,7 @@ pub(super) struct Missing {
 }
 
 impl Contents {
-    /// Adds a file of JSON, or why there is none.
+    /// Adds a JSON file, or records why it is missing.
     pub(super) fn add(&mut self, name: &str, holds: &'static str, document: Result<impl Serialize, Failure>) {
         match document {
             Ok(document) => {
@@ -57,13 +57,13 @@ impl Contents {
         self.missing.push(Missing { what: what.to_owned(), why: why.to_owned() });
     }
 
-    /// Takes over what was gathered beside it.
+    /// Appends contents that were collected separately.
     pub(super) fn append(&mut self, mut other: Self) {
         self.files.append(&mut other.files);
         self.missing.append(&mut other.missing);
     }
 
-    /// The list for people.
+    /// Renders the manifest as text.
     pub(super) fn render(&self) -> String {
         let mut table = Table::new(&["FILE", ">SIZE", "HOLDS"]);
         for Entry { name, bytes, holds, .. } in &self.files {
@@ -74,7 +74,7 @@ impl Contents {
             text.push_str("\nMissing:\n");
         }
         for Missing { what, why } in &self.missing {
-            // Clients choose the names that these may have in them.
+            // These may contain names chosen by clients, so replace control characters.
             let line = format!("{what}: {why}").replace(char::is_control, "\u{fffd}");
             writeln!(text, "  {line}").expect("a string takes everything");
         }

@@ -1,4 +1,4 @@
-//! What the host tells on which the command runs, with or without a broker. No file of the data directory is opened.
+//! Collects information about the local host, whether or not it runs a broker. No file in the data directory is opened.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -20,19 +20,19 @@ use crate::cli::config::{self, Values};
 const SETTINGS: &str = "host/settings.json";
 const CAPTURE: &str = "host/capture.json";
 const FILES: &str = "host/files.txt";
-/// Stands in the place of what may be secret.
+/// The placeholder for a value that may be secret.
 const LEFT_OUT: &str = "(left out)";
-/// The same for a path of TLS, where a key may have been pasted.
+/// The placeholder for a TLS path that names no file, since the value may be a pasted key.
 const NO_FILE: &str = "(left out: no such file can be seen)";
-/// The value of a setting with one of these in its name is left out.
+/// A setting is redacted if its name contains one of these words.
 const SECRET_WORDS: [&str; 4] = ["password", "secret", "token", "header"];
-/// Lines in the list of files.
+/// The maximum number of lines in the file listing.
 const FILES_MAX: usize = 200_000;
-/// Folders below each other: a partition's is in `partitions`.
+/// The maximum directory depth. Partition directories are nested in `partitions`.
 const DEPTH_MAX: usize = 2;
 
-/// Adds settings, the host, and the names of the files in `data_dir`, or in the one that the settings name.
-/// Each of the three is given up after `patience`.
+/// Adds the settings, the host capture and a file listing of `data_dir` (by default the configured data directory). Each of the three steps
+/// times out after `patience`.
 pub(super) fn gather(
     contents: &mut Contents,
     config: Option<&Path>,
@@ -61,7 +61,7 @@ pub(super) fn gather(
     });
 }
 
-/// Does `work` on a thread that is left behind if it takes too long: a call into a stalled filesystem cannot be ended.
+/// Runs `work` on a thread that is abandoned on timeout, because a call into a stalled filesystem cannot be cancelled.
 fn step<T: Send + 'static>(
     contents: &mut Contents,
     what: &str,
@@ -72,7 +72,7 @@ fn step<T: Send + 'static>(
     let thread = std::thread::Builder::new().name("ringmain-host".to_owned()).spawn(move || {
         let mut gathered = Contents::default();
         let found = work(&mut gathered);
-        // Nobody may wait for it any longer.
+        // The receiver may have timed out.
         let _ = done.send((gathered, found));
     });
     let why = match thread.map(|_| outcome.recv_timeout(patience)) {
@@ -90,7 +90,7 @@ fn step<T: Send + 'static>(
     None
 }
 
-/// Returns the data directory that they name, unless that must stay out of the bundle.
+/// Adds the settings. Returns the configured data directory, unless that value must be kept out of the bundle.
 fn add_settings(contents: &mut Contents, config: Option<&Path>) -> Option<PathBuf> {
     let (values, problems) = config::usable(config);
     contents.add(
@@ -99,7 +99,7 @@ fn add_settings(contents: &mut Contents, config: Option<&Path>) -> Option<PathBu
         Ok(settings(&values)),
     );
     if problems > 0 {
-        // Their own words may repeat what stands in the file.
+        // Report only the count, because the error messages may quote the file.
         let why =
             format!("the configuration has {}; see `ringmain config lint`", counted(problems, "problem"));
         contents.lack(&format!("some of {SETTINGS}"), &why);
@@ -108,12 +108,12 @@ fn add_settings(contents: &mut Contents, config: Option<&Path>) -> Option<PathBu
     (!is_pasted(data_dir)).then(|| data_dir.into())
 }
 
-/// Whether a value looks like what a file has in it, as PEM does.
+/// Returns whether a value looks like pasted file contents, such as PEM.
 fn is_pasted(value: &str) -> bool {
     value.contains("-----BEGIN") || value.trim().contains('\n')
 }
 
-/// Whether a setting should name a file of TLS, and names none.
+/// Returns whether a setting is a TLS path that does not name an existing file.
 fn names_no_file(name: &str, unit: &str, value: &str) -> bool {
     unit == "path" && name.contains("tls") && !value.is_empty() && !Path::new(value).is_file()
 }
@@ -130,7 +130,7 @@ fn settings(values: &Values) -> BTreeMap<&'static str, Value> {
     settings.collect()
 }
 
-/// Of a URL only scheme and host stay: logins and tokens may stand anywhere else in it.
+/// Redacts possible secrets. A URL keeps only its scheme and host, because any other part may contain credentials or tokens.
 fn without_secrets(name: &str, value: &str) -> String {
     if is_pasted(value) || (!value.is_empty() && SECRET_WORDS.iter().any(|word| name.contains(word))) {
         return LEFT_OUT.to_owned();
@@ -142,7 +142,7 @@ fn without_secrets(name: &str, value: &str) -> String {
     let Some((scheme, rest)) = value.split_once("://") else { return value.to_owned() };
     let host = rest.split(['/', '?', '#']).next().unwrap_or_default();
     if rest.contains('@') {
-        // With a slash in a password nobody can tell where the host begins.
+        // A password may contain a slash, so the start of the host cannot be determined.
         format!("{scheme}://{LEFT_OUT}")
     } else if host.len() < rest.trim_end_matches('/').len() {
         format!("{scheme}://{host}/{LEFT_OUT}")
@@ -151,7 +151,7 @@ fn without_secrets(name: &str, value: &str) -> String {
     }
 }
 
-/// A line for each file.
+/// Lists the data directory, one line per file.
 fn files(data_dir: &Path) -> Result<String, Failure> {
     if let Err(error) = fs::symlink_metadata(data_dir.join("superblock")) {
         let words = format!("no data directory can be seen at {}: {error}", data_dir.display());
@@ -172,7 +172,7 @@ fn files(data_dir: &Path) -> Result<String, Failure> {
     Ok(text)
 }
 
-/// Follows no links.
+/// Adds the entries of `folder` to `lines` recursively. Does not follow symbolic links.
 fn list(data_dir: &Path, folder: &Path, depth: usize, lines: &mut BTreeMap<PathBuf, String>) {
     let entries = match fs::read_dir(data_dir.join(folder)) {
         Ok(entries) => entries,

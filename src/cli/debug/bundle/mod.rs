@@ -1,4 +1,4 @@
-//! `debug bundle`: how a cluster and this host stand, in one file that can be passed on.
+//! `debug bundle`: collects the state of a cluster and of this host in one file that can be shared.
 
 mod archive;
 mod cluster;
@@ -28,7 +28,7 @@ use tokio::runtime::Builder;
 use self::contents::{Contents, Entry, Missing};
 use crate::cli::config::keys::parse_path;
 
-/// How long each step waits unless told otherwise: bundles are made when something does not answer.
+/// The default timeout of each step. It is short because bundles are made when something is unresponsive.
 const PATIENCE_DEFAULT: Duration = Duration::from_secs(5);
 const VERSION: &str = env!("RINGMAIN_VERSION");
 
@@ -40,7 +40,7 @@ Examples:
   ringmain debug bundle
   ringmain debug bundle --data-dir /var/lib/ringmain --out slow.tar.gz
 
-It asks all nodes of the cluster, and looks at this host. Records, their keys, passwords and logs stay out.
+Queries all nodes of the cluster and inspects this host. Records, their keys, passwords and logs are excluded.
 
 Exit code 0 means that the file was written, even if no broker answered: its list says what is missing, and why."
 )]
@@ -48,17 +48,17 @@ pub(in crate::cli) struct BundleArguments {
     /// The file to write, which must not exist [default: ringmain-bundle-TIME.tar.gz].
     #[arg(long, value_name = "FILE", value_parser = parse_path)]
     out: Option<PathBuf>,
-    /// The data directory of this host's broker, whose files are listed but not read [default: as the settings say].
+    /// The data directory of this host's broker, whose files are listed but not read [default: from the settings].
     #[arg(long, value_name = "DIR", value_parser = parse_path)]
     data_dir: Option<PathBuf>,
-    /// The settings of this host's broker [default: /etc/ringmain/ringmain.toml if it is there].
+    /// The configuration file of this host's broker [default: /etc/ringmain/ringmain.toml if it exists].
     #[arg(long, value_name = "FILE", value_parser = parse_path)]
     config: Option<PathBuf>,
     #[command(flatten)]
     broker: BrokerArguments,
 }
 
-/// The list of a bundle. Fields may only be added: programs read them.
+/// The manifest of a bundle. Programs parse it, so fields may only be added.
 #[derive(Serialize)]
 struct ListDocument<'a> {
     version: &'static str,
@@ -69,7 +69,7 @@ struct ListDocument<'a> {
     missing: &'a [Missing],
 }
 
-/// The same, and where the bundle is.
+/// The manifest together with the bundle's path and size.
 #[derive(Serialize)]
 struct BundleDocument<'a> {
     path: &'a str,
@@ -78,7 +78,7 @@ struct BundleDocument<'a> {
     list: ListDocument<'a>,
 }
 
-/// Writes a bundle, and prints its list.
+/// Writes a bundle and prints its manifest.
 pub(super) fn run(arguments: &BundleArguments, format: Format) -> Result<(), Failure> {
     let made_at = now();
     let path = arguments.out.clone().unwrap_or_else(|| format!("{}.tar.gz", name(made_at)).into());
@@ -86,11 +86,11 @@ pub(super) fn run(arguments: &BundleArguments, format: Format) -> Result<(), Fai
         return Err(Failure::usage("a bundle is not written to stdout, where its list goes")
             .hint("give --out a file"));
     }
-    // Told before anybody has to wait. What keeps the file safe is how it is opened.
+    // Fail early, before the slow steps. The real protection against overwriting is `create_new` in `save`.
     if fs::symlink_metadata(&path).is_ok() {
         return Err(cannot_write(&path, &io::ErrorKind::AlreadyExists.into()));
     }
-    // Once for all nodes: a password may come from stdin.
+    // Resolved once for all nodes, because the password may come from stdin.
     let security = arguments.broker.security()?;
     let patience = arguments.broker.timeout.unwrap_or(PATIENCE_DEFAULT);
     let mut contents = ask(&arguments.broker, &security, patience)?;
@@ -105,7 +105,7 @@ pub(super) fn run(arguments: &BundleArguments, format: Format) -> Result<(), Fai
     }
 }
 
-/// What brokers tell.
+/// Collects the information that brokers provide.
 fn ask(broker: &BrokerArguments, security: &Security, patience: Duration) -> Result<Contents, Failure> {
     check_descriptors()?;
     let runtime = Builder::new_current_thread().enable_all().build();
@@ -120,12 +120,12 @@ fn ask(broker: &BrokerArguments, security: &Security, patience: Duration) -> Res
             ),
         }
     });
-    // A name server that does not answer must not keep the command from ending.
+    // An unresponsive DNS server must not keep the command from exiting.
     runtime.shutdown_background();
     Ok(contents)
 }
 
-/// Of the folder in the archive, and of the file unless it is given another.
+/// Returns the name of the directory in the archive, which is also the default file name.
 fn name(made_at: TimestampMs) -> String {
     format!("ringmain-bundle-{}", format_time(made_at).replace(['-', ':'], ""))
 }
@@ -135,7 +135,7 @@ fn list(contents: &Contents, made_at: TimestampMs) -> ListDocument<'_> {
     ListDocument { version: VERSION, made_at_ms: made_at.get(), complete: missing.is_empty(), files, missing }
 }
 
-/// Writes a new file that only its owner can read, and returns its size. Half of one is removed.
+/// Writes a new file that only its owner can read, and returns its size. A partially written file is removed.
 fn save(path: &Path, contents: &Contents, made_at: TimestampMs) -> io::Result<u64> {
     let text = format!("Made by ringmain {VERSION} at {}.\n\n{}", format_time(made_at), contents.render());
     let json = serde_json::to_string_pretty(&list(contents, made_at))? + "\n";
@@ -145,7 +145,7 @@ fn save(path: &Path, contents: &Contents, made_at: TimestampMs) -> io::Result<u6
     let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
     let written = archive::write(&file, &name(made_at), lists.into_iter().chain(files), seconds);
     written.and_then(|()| file.sync_all()).and_then(|()| Ok(file.metadata()?.len())).inspect_err(|_| {
-        // The first error is the one to tell.
+        // Report the original error, not a failure to clean up.
         let _ = fs::remove_file(path);
     })
 }

@@ -1,4 +1,4 @@
-//! What each node tells of itself: those that were named, and all others that these know of.
+//! Collects each node's own report, from the nodes given on the command line and all others known to them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 
 use super::contents::Contents;
 
-/// A node that has let us in.
+/// The results of querying a node that accepted the connection.
 struct Visit {
     client: Client,
     cluster: Option<ClusterDescription>,
@@ -24,19 +24,19 @@ struct Visit {
     report: Result<Report, Failure>,
 }
 
-/// What it has told of itself.
+/// A node's report about itself.
 struct Report {
     stats: StatsResponse,
     health: HealthDocument,
     info: InfoDocument,
-    /// What is not in these, and why.
+    /// The items missing from the report, each with its error.
     gaps: Vec<(&'static str, Failure)>,
 }
 
-/// The nodes that are in the bundle, by cluster: those that were named may not be of one.
+/// The nodes already in the bundle, by cluster id. The given nodes may belong to different clusters.
 type Seen = BTreeSet<([u8; 16], NodeId)>;
 
-/// Adds all nodes. Returns a client of the one that is best asked about the whole cluster, if any lets us in.
+/// Adds all nodes. Returns a client of the node best suited for cluster-wide queries, if any node accepted the connection.
 pub(super) async fn gather(
     contents: &mut Contents,
     brokers: &str,
@@ -61,7 +61,7 @@ pub(super) async fn gather(
     let members = visits.iter().flat_map(|(_, visit)| &visit.cluster).flat_map(|cluster| &cluster.nodes);
     let members: BTreeSet<NodeId> = members.map(|member| member.node).collect();
     for node in members.iter().filter(|node| !answered.contains(node) && !others.contains_key(node)) {
-        let why = "no other node knows where clients reach it; if it runs, add its address to --broker";
+        let why = "no other node knows its client address; if it runs, add its address to --broker";
         contents.lack(&format!("node {node}"), why);
     }
     let others = others.into_iter().map(|(node, address)| (format!("node {node}"), address));
@@ -81,12 +81,13 @@ pub(super) async fn gather(
     client
 }
 
-/// What follows the last `@`, also of a list: a password may have commas. What no client is given cannot be in its errors.
+/// Strips everything up to the last `@`, even in a list, because a password may contain commas. Credentials that never reach the client
+/// cannot appear in its errors.
 fn without_login(addresses: &str) -> &str {
     addresses.rsplit_once('@').map_or(addresses, |(_, rest)| rest)
 }
 
-/// Asks nodes at once, each by what it is called and its address. They come back in the same order.
+/// Queries nodes concurrently, each given as a label and an address. The results keep the input order.
 async fn visit_all(
     contents: &mut Contents,
     nodes: Vec<(String, String)>,
@@ -146,13 +147,13 @@ impl Visit {
     }
 }
 
-/// Keys are users' data, whoever may read them.
+/// Removes record keys. They are user data, even if this user is authorized to read them.
 fn without_keys(mut told: HotResponse) -> HotResponse {
     told.shards.iter_mut().flat_map(|shard| &mut shard.partitions).for_each(|busy| busy.keys = None);
     told
 }
 
-/// An answer, if there is one. What a node of an older release cannot be asked is no gap.
+/// Returns the response, or records the error as a gap. A request that an older node does not support is not a gap.
 fn told<T>(
     what: &'static str,
     answer: Result<T, ClientError>,
@@ -173,7 +174,7 @@ fn add(contents: &mut Contents, Report { stats, health, info, gaps }: Report, se
     }
 }
 
-/// Where the files of a node go; none if it has some already, by another address.
+/// Returns the directory for a node's files, or `None` if the node was already added under another address.
 fn folder(cluster: [u8; 16], node: NodeId, seen: &mut Seen) -> Option<String> {
     let namesakes = seen.iter().filter(|(_, other)| *other == node).count();
     seen.insert((cluster, node)).then(|| match namesakes {

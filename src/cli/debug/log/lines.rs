@@ -1,11 +1,11 @@
-//! What is printed of a log file, for people and for programs.
+//! The text and JSON output lines of `debug log`.
 
 use std::fmt;
 
 use ringmain_wal::group::{EntryHead, EntryKind, GroupHeader};
 use serde::Serialize;
 
-/// A group. Fields may only be added: programs read them.
+/// The output line for a commit group. Programs parse it, so fields may only be added.
 #[derive(Debug, Serialize)]
 #[serde(tag = "type", rename = "group")]
 pub(super) struct GroupLine {
@@ -17,12 +17,12 @@ pub(super) struct GroupLine {
     length_bytes: u32,
     closed: bool,
     entry_count: u32,
-    /// Why the entries cannot be told.
+    /// The reason, if the entries cannot be parsed.
     damage: Option<String>,
     entries: Vec<EntryLine>,
 }
 
-/// An entry of a group. Fields may only be added: programs read them.
+/// The output line for an entry of a commit group. Programs parse it, so fields may only be added.
 #[derive(Debug, Serialize)]
 pub(super) struct EntryLine {
     kind: &'static str,
@@ -35,25 +35,25 @@ pub(super) struct EntryLine {
     crc_ok: bool,
 }
 
-/// How the file ends. Fields may only be added: programs read them.
+/// The output line for the end of the file. Programs parse it, so fields may only be added.
 #[derive(Debug, Serialize)]
 #[serde(tag = "type", rename = "end")]
 pub(super) struct EndLine {
     pub(super) position_bytes: u64,
     pub(super) how: &'static str,
     pub(super) zero_bytes: u64,
-    /// Why the end is damage.
+    /// The reason, if the file ends in damage.
     pub(super) reason: Option<String>,
-    /// The first group of the log behind damage.
+    /// The first commit group of this log after the damage.
     pub(super) next_group: Option<NextGroup>,
-    /// The last group says that the log was closed in order.
+    /// Whether the last commit group marks a clean shutdown.
     pub(super) closed: bool,
     groups: u64,
     damaged_groups: u64,
     entries: u64,
 }
 
-/// Where a group begins.
+/// The position and sequence number of a commit group.
 #[derive(Debug, Serialize)]
 pub(super) struct NextGroup {
     pub(super) position_bytes: u64,
@@ -81,7 +81,7 @@ impl GroupLine {
         }
     }
 
-    /// Why it is damaged, if it is.
+    /// Returns a description of the damage, if the group is damaged.
     pub(super) fn reason(&self) -> Option<String> {
         let rotten = self.entries.iter().position(|entry| !entry.crc_ok);
         let rotten = rotten.map(|which| format!("the CRC of entry {which} does not match"));

@@ -187,7 +187,7 @@ fn the_secret_comes_from_the_data_directory_and_without_it_nothing_is_guessed() 
     let elsewhere = directory.path().join(NAME);
     fs::copy(&path, &elsewhere).unwrap();
     let told = format!("{:?}", read_salt(&elsewhere).unwrap_err());
-    assert!(told.contains("does not lie in logs/"), "{told}");
+    assert!(told.contains("is not in logs/"), "{told}");
 }
 
 #[test]

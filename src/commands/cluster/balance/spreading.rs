@@ -1,24 +1,24 @@
-//! Where partitions are to be so that racks and nodes have equally much, with few moves.
+//! Computes a placement that balances racks and nodes with few moves.
 
 use std::collections::BTreeMap;
 
 use ringmain_metadata::layout::spread::{Racked, sharing};
 use ringmain_wire::ids::NodeId;
 
-/// What a partition weighs for being there. As much again is divided among all of them by their load.
+/// The base weight of a partition. The same total again is divided among all partitions by their load.
 const WEIGHT: u64 = 1_000;
 
-/// One of them.
+/// A partition's placement and load.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Partition {
-    /// The one to lead first.
+    /// The preferred leader comes first.
     pub(super) nodes: Vec<NodeId>,
-    /// In any unit.
+    /// The load, in any unit.
     pub(super) load: u64,
 }
 
-/// The same partitions, spread over these nodes: copies over racks, then over nodes, then leaders among their copies. A partition
-/// with a replica on any other node stays as it is, because its move would wait for a node that is down.
+/// Returns the partitions spread over `nodes`: replicas over racks, then over nodes, then leaders among their replicas. A partition with a
+/// replica on any other node is unchanged, because its move would wait for a node that is down.
 pub(super) fn spread(nodes: &[Racked<'_>], partitions: Vec<Partition>) -> Vec<Partition> {
     let all: u128 = partitions.iter().map(|partition| u128::from(partition.load)).sum();
     let divided = u128::from(WEIGHT) * partitions.len() as u128;
@@ -36,7 +36,7 @@ pub(super) fn spread(nodes: &[Racked<'_>], partitions: Vec<Partition>) -> Vec<Pa
     cluster.partitions
 }
 
-/// What a node does for a partition.
+/// A node's role for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Burden {
     Copy,
@@ -58,7 +58,7 @@ struct Cluster<'a> {
 }
 
 impl Cluster<'_> {
-    /// What each node bears.
+    /// Returns each node's total weight in this role.
     fn sums(&self, burden: Burden) -> BTreeMap<NodeId, u64> {
         let mut sums: BTreeMap<NodeId, u64> = self.nodes.iter().map(|&(node, _)| (node, 0)).collect();
         for (partition, weight) in self.partitions.iter().zip(&self.weights) {
@@ -69,7 +69,7 @@ impl Cluster<'_> {
         sums
     }
 
-    /// How many other copies of a partition would fail together with one on `node`, in place of the one on `from`.
+    /// Returns how many other replicas of a partition would fail together with one on `node`, if it replaced the one on `from`.
     fn crowding(&self, partition: &Partition, from: NodeId, node: NodeId) -> usize {
         let racked = |node: &NodeId| self.nodes.iter().copied().find(|(other, _)| other == node);
         let Some(node) = racked(&node).filter(|(_, rack)| rack.is_some()) else { return 0 };
@@ -79,7 +79,7 @@ impl Cluster<'_> {
         )
     }
 
-    /// Copies that share a rack go to one that has fewer.
+    /// Moves replicas that share a rack to a rack with fewer of them.
     fn part_racks(&mut self) {
         let mut sums = self.sums(Burden::Copy);
         for place in self.movable.clone() {
@@ -96,10 +96,10 @@ impl Cluster<'_> {
         }
     }
 
-    /// From nodes that bear much to those that bear little, as long as that brings them nearer to each other.
+    /// Shifts weight from heavily to lightly loaded nodes while that narrows the gap between them.
     fn even_out(&mut self, burden: Burden) {
         let mut sums = self.sums(burden);
-        // The heaviest first, so that few do.
+        // Start with the heaviest partitions, so that fewer moves are needed.
         let mut order = self.movable.clone();
         order.sort_by_key(|&place| core::cmp::Reverse(self.weights[place]));
         let mut has_shifted = true;
@@ -113,7 +113,7 @@ impl Cluster<'_> {
         }
     }
 
-    /// From which node to which a partition is best shifted. Not for a gain that the next measurement may take back.
+    /// Returns the best source and target node for a partition. Ignores gains that the next measurement may reverse.
     fn best_way(
         &self,
         burden: Burden,

@@ -10,7 +10,7 @@ use crate::common::BrokerArguments;
 use crate::failure::Failure;
 use crate::number::{parse_number, within};
 
-/// Unlike an answer, a record may be long in coming.
+/// The help text for `--timeout`. Unlike a response, a record may take arbitrarily long to arrive.
 const TIMEOUT_HELP: &str = "\
      How long to wait for an answer and for the next record, in seconds or with a unit (500ms, 2m) \
      [default: 30, but without -e or --to the next record is waited for as long as it takes]";
@@ -23,7 +23,7 @@ Examples:
   ringmain topic consume orders --from -10 -e   # the last 10 of each partition
   ringmain topic consume orders --from @-1h -f '%T %p/%o %k: %v\\n'
   ringmain topic consume orders -n 1 --format json
-  ringmain topic consume orders --group billing  # a share of it
+  ringmain topic consume orders --group billing  # as a group member
 
 Template: %t topic, %p partition, %o offset, %k key, %v or %s value, %T timestamp in milliseconds, %h headers, \
 %K and %S lengths of key and value (-1: null), %% percent; \\n \\t \\r \\\\ \\xNN")]
@@ -44,17 +44,17 @@ pub struct ConsumeArguments {
         allow_hyphen_values = true
     )]
     pub(super) from: From,
-    /// Where to stop in each partition, before that record; end is the end as it is at the start.
+    /// Where to stop in each partition, before that record; end is the end offset when the command starts.
     #[arg(long, value_name = "end|OFFSET|@TIME", value_parser = To::parse)]
     to: Option<To>,
-    /// Stop at the end as it is at the start: --to end.
+    /// Stop at the end offset as of when the command starts: --to end.
     #[arg(short = 'e', conflicts_with = "to")]
     until_end: bool,
-    /// Stop after so many records.
+    /// Stop after this many records.
     #[arg(short = 'n', long, value_name = "N", value_parser = parse_number::<u64>)]
     pub(super) count: Option<u64>,
-    /// Read as a consumer of this group: each record goes to one of them, and what was printed is committed. --from then says
-    /// where a group begins that has committed nothing.
+    /// Read as a member of this group: each record goes to one member, and printed records are committed. --from then applies if the group
+    /// has no committed offset.
     #[arg(long, value_name = "GROUP", conflicts_with_all = ["partitions", "to"])]
     pub(super) group: Option<String>,
     /// How each record is printed, nothing appended [default: the value and a newline].
@@ -66,7 +66,7 @@ pub struct ConsumeArguments {
 
 impl ConsumeArguments {
     /// # Errors
-    /// When the end that is asked for stands before the beginning.
+    /// Returns an error if the requested end is before the start.
     pub(super) fn check_range(&self) -> Result<(), Failure> {
         let is_reversed = match (self.from.0, self.to()) {
             (Start::Offset(from), Some(To::Offset(to))) => from > to,
@@ -80,12 +80,12 @@ impl ConsumeArguments {
         }
     }
 
-    /// Whether to stop at the end as it is at the start.
+    /// Returns whether to stop at the end offset as of when the command starts.
     pub(super) const fn until_end(&self) -> bool {
         self.until_end
     }
 
-    /// Where to stop.
+    /// Returns the position at which to stop.
     pub(super) fn to(&self) -> Option<To> {
         if self.until_end { Some(To::End) } else { self.to }
     }

@@ -1,4 +1,4 @@
-//! `--from OFFSET` against what each partition holds: nothing is skipped silently, nothing waited for silently.
+//! Checks `--from OFFSET` against each partition's offsets, so that the command never skips or waits silently.
 
 use std::collections::BTreeMap;
 
@@ -10,25 +10,25 @@ use crate::failure::Failure;
 /// The offsets of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Bounds {
-    /// Of its first record.
+    /// The offset of the first record.
     pub(super) start: Offset,
-    /// Behind its last record.
+    /// The offset after the last record.
     pub(super) end: Offset,
 }
 
-/// Where reading begins.
+/// The positions at which reading starts.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Placed {
-    /// In each partition; at its end where the offset that was asked for is still to come.
+    /// The start offset for each partition: its end if the requested offset does not exist yet.
     pub(super) begins: BTreeMap<PartitionIndex, Offset>,
-    /// What is waited for, if a record is.
+    /// A message that says which offset is being waited for, if any.
     pub(super) waiting: Option<String>,
 }
 
-/// Where reading begins when `offset` was asked for; `can_wait`: records that are still to come are wanted, too.
+/// Determines where reading starts for the requested `offset`. `can_wait` says whether future records are also wanted.
 ///
 /// # Errors
-/// When a partition has no longer what was asked for, or none has it yet and nobody wants to wait.
+/// Returns an error if a partition has already deleted the offset, or if none has reached it and `can_wait` is false.
 pub(super) fn place(
     topic: &str,
     partitions: &[(PartitionIndex, Bounds)],
@@ -58,11 +58,10 @@ pub(super) fn place(
     Ok(Placed { begins: begins.collect(), waiting })
 }
 
-/// What is to be said where all that was asked for lies before the start of some of the `partitions`: those in `gone`, with
-/// their starts.
+/// Returns a note if the whole requested range has been deleted in some of the `partitions`. `gone` lists those with their start offsets.
 ///
 /// # Errors
-/// When that is so in all of them.
+/// Returns an error if the range has been deleted in all of them.
 pub(super) fn judge_gone(
     topic: &str,
     partitions: usize,
@@ -81,7 +80,7 @@ pub(super) fn judge_gone(
         .hint("`ringmain topic describe` shows what each partition has"))
 }
 
-/// The failure of reading what is gone.
+/// Returns the error for reading an offset that has been deleted.
 pub(super) fn log_starts_above(
     topic: &str,
     partition: PartitionIndex,

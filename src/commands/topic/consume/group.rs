@@ -1,4 +1,4 @@
-//! `topic consume --group`: records as one of the group's consumers. What was printed is committed.
+//! `topic consume --group`: consumes records as a member of a group and commits those that were printed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,14 +20,14 @@ use crate::output::stdout_closed;
 use crate::session::{Interrupts, TIMEOUT_DEFAULT, telling_of_silence, with_client};
 use crate::topic::unknown::explain;
 
-/// How often it is looked whether everything is read that was there.
+/// The interval between checks whether the end offsets have been reached.
 const LOOKED_AT_EVERY: Duration = Duration::from_millis(200);
-/// A group gives its consumers their partitions within some seconds, unless something holds it up.
+/// The time after which a missing assignment is reported. A group normally assigns partitions within seconds.
 const ASSIGNED_WITHIN: Duration = Duration::from_secs(10);
-/// How long an interrupted command waits for the group to take what was printed.
+/// How long an interrupted command waits for the printed records to be committed.
 const INTERRUPTED_AT_MOST: Duration = Duration::from_secs(5);
 
-/// Prints what the group gives this consumer, until the end that was asked for, or an interrupt.
+/// Prints the records of the assigned partitions until the requested end or an interrupt.
 pub(super) fn run(
     arguments: &ConsumeArguments,
     group: &str,
@@ -84,7 +84,7 @@ pub(super) fn run(
             }
             ended = telling_of_silence(&client, format, reading.print_all(&mut member, &mut printer)) => ended,
         };
-        // What is not printed is not done: others get it again.
+        // Records that were not printed are not committed, so other members receive them again.
         let ended = ended.and(printer.flush());
         let is_done = ended.is_ok();
         let leave = async { if is_done { member.leave().await } else { member.abandon().await } };
@@ -102,19 +102,19 @@ pub(super) fn run(
 struct Reading<'a> {
     group: &'a str,
     format: Format,
-    /// The group has given this consumer its share.
+    /// Whether the group has assigned partitions to this consumer.
     is_assigned: Arc<AtomicBool>,
-    /// Where partitions ended at the start, if nothing behind that is wanted.
+    /// The end offsets when the command started, if it is to stop there.
     ends: Option<BTreeMap<PartitionIndex, Offset>>,
     remaining: u64,
     topic: &'a str,
-    /// How long a record may be waited for.
+    /// How long to wait for a record.
     record_timeout: Option<Duration>,
 }
 
 impl Reading<'_> {
     async fn print_all(mut self, member: &mut GroupConsumer, printer: &mut Printer) -> Result<(), Failure> {
-        // From the first share on: until then others may be waited for.
+        // The timeout starts with the first assignment. Until then the group may be waiting for other members.
         let mut waits_since: Option<Instant> = None;
         let mut outside = Outside::default();
         while self.remaining > 0 && !self.is_done(member) {
@@ -123,7 +123,7 @@ impl Reading<'_> {
                 record = timeout(LOOKED_AT_EVERY, member.next_record()) => record,
                 () = stdout_closed() => return Err(Failure::StdoutClosed),
             };
-            // Nothing for a while: perhaps because there is nothing more.
+            // No record arrived for a while, possibly because there are no more.
             let Ok(record) = record else {
                 let is_assigned = self.is_assigned.load(Ordering::Acquire);
                 if outside.is_due(is_assigned, instant()) {
@@ -149,7 +149,7 @@ impl Reading<'_> {
                 continue;
             };
             printer.print(&record?)?;
-            // It counts as done when the next one is asked for.
+            // Flush now: the record counts as processed once the next one is requested.
             printer.flush()?;
             self.remaining -= 1;
             waits_since = Some(instant());
@@ -157,7 +157,7 @@ impl Reading<'_> {
         Ok(())
     }
 
-    /// Whether all that was there at the start is read, of what this consumer has.
+    /// Returns whether all assigned partitions have been read up to their initial end offsets.
     fn is_done(&self, member: &GroupConsumer) -> bool {
         let Some(ends) = &self.ends else { return false };
         let is_read = |(topic, partition): &(Arc<str>, PartitionIndex)| {
@@ -170,7 +170,7 @@ impl Reading<'_> {
     }
 }
 
-/// Since when the group has given this consumer nothing.
+/// Tracks how long this consumer has been without an assignment.
 #[derive(Default)]
 struct Outside {
     since: Option<Instant>,
@@ -178,7 +178,7 @@ struct Outside {
 }
 
 impl Outside {
-    /// Whether that lasts for so long that it is to be told: once, until the consumer has partitions again.
+    /// Returns whether the wait is long enough to report. Returns `true` only once until the next assignment.
     fn is_due(&mut self, is_assigned: bool, now: Instant) -> bool {
         if is_assigned {
             *self = Self::default();

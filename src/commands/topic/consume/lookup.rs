@@ -1,4 +1,4 @@
-//! Where positions are in the partitions of a topic, also in those that have no leader: there a copy is asked what it knows.
+//! Resolves positions to offsets in a topic's partitions. For a leaderless partition, a replica is queried instead.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,9 +15,9 @@ pub(super) struct Lookup<'a> {
     client: &'a Client,
     topic: &'a str,
     format: Format,
-    /// How long a partition may have no leader.
+    /// How long to wait for a partition to have a leader.
     patience: Duration,
-    /// Those that had none for so long.
+    /// The partitions that stayed leaderless for that long.
     leaderless: BTreeSet<PartitionIndex>,
 }
 
@@ -26,10 +26,10 @@ impl<'a> Lookup<'a> {
         Self { client, topic, format, patience: patience(broker), leaderless: BTreeSet::new() }
     }
 
-    /// The offset that `start` means in a partition. Says so once if that is only what one node knows.
+    /// Resolves `start` to an offset in a partition. Prints a note, once, if the result is only one replica's view.
     ///
     /// # Errors
-    /// When the partition does not exist, or no answer comes in time.
+    /// Returns an error if the partition does not exist or the request times out.
     pub(super) async fn offset_of(
         &mut self,
         partition: PartitionIndex,

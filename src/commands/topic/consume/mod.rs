@@ -1,4 +1,4 @@
-//! `topic consume`: records of some partitions, from one position to another or for ever.
+//! `topic consume`: prints the records of selected partitions, within a range or indefinitely.
 
 mod arguments;
 mod bounds;
@@ -33,12 +33,12 @@ use crate::failure::{Failure, note};
 use crate::output::{PROGRESS_EVERY, Progress, bar, stdout_closed};
 use crate::session::{ANSWERS_WITHIN, Interrupts, TIMEOUT_DEFAULT, answers, telling_of_silence, with_client};
 
-/// How long the broker holds a fetch that finds nothing.
+/// How long the broker holds a fetch while there are no records.
 const FETCH_WAIT_MAX: Duration = Duration::from_millis(500);
-/// Between two looks at whether a partition has come to its end without a record.
+/// The interval between checks for a partition that reached its end without returning a record.
 const PASSED_OVER_WITHIN: Duration = Duration::from_millis(10);
 
-/// Prints records until the end that was asked for, or an interrupt.
+/// Prints records until the requested end or an interrupt.
 pub(super) fn run(arguments: &ConsumeArguments, format: Format) -> Result<(), Failure> {
     arguments.check_range()?;
     let form = match (&arguments.template, format) {
@@ -65,44 +65,44 @@ pub(super) fn run(arguments: &ConsumeArguments, format: Format) -> Result<(), Fa
             () = interrupts.next() => Ok(()),
             ended = telling_of_silence(&client, format, read) => ended,
         };
-        // Also after a failure: what came before it is there to be seen.
+        // Flush after a failure too, so that the earlier records are shown.
         let flushed = printer.flush();
         ended.and(flushed)
     })
 }
 
-/// One run of the command.
+/// The state of one run of the command.
 struct Reading {
     client: Client,
-    /// Where its broker is.
+    /// The broker's address.
     address: String,
     topic: std::sync::Arc<Topic>,
     consumer: Consumer,
-    /// Partitions that are still read.
+    /// The partitions that are still being read.
     open: BTreeMap<PartitionIndex, Range>,
-    /// Partitions that are added meanwhile are read, too.
+    /// Whether partitions added in the meantime are also read.
     is_endless: bool,
-    /// Records below it are not printed: an offset that is still to come cannot be fetched from.
+    /// Records below this offset are not printed. A future offset cannot be fetched, so reading may start earlier.
     first: Offset,
     /// Records still to be printed.
     remaining: u64,
-    /// Records to be read, where that is known.
+    /// The total number of records to read, if known.
     total: Option<u64>,
     printed: u64,
-    /// How long a record may be waited for.
+    /// How long to wait for a record.
     record_timeout: Option<Duration>,
 }
 
-/// What is to be read of a partition.
+/// The offset range to read from a partition.
 #[derive(Clone, Copy, Debug)]
 struct Range {
     next: Offset,
-    /// Where it ends, if it does.
+    /// The end offset, if there is one.
     end: Option<Offset>,
 }
 
 impl Range {
-    /// How many there are to be read, if that has an end.
+    /// Returns the number of records to read, if the range has an end.
     fn records(&self) -> Option<u64> {
         self.end.map(|end| u64::try_from(end.get() - self.next.get()).unwrap_or(0))
     }
@@ -123,13 +123,13 @@ impl Reading {
         let mut open = BTreeMap::new();
         let mut gone = Vec::new();
         for partition in partitions {
-            // The end before the beginning: what arrives in between is behind the end, and not read.
+            // Look up the end before the start, so that records arriving in between are past the end and not read.
             let end = match arguments.to() {
                 Some(to) => Some(lookup.offset_of(partition, to.as_start()).await?),
                 None => None,
             };
             let next = match (arguments.from.0, arguments.to(), end) {
-                // From the same end: more may have come since it was looked up.
+                // Count back from the same end, because more records may have arrived since the lookup.
                 (Start::Tail(records), Some(To::End), Some(end)) => {
                     let start = lookup.offset_of(partition, Start::Beginning).await?;
                     before_end(records, start, end)
@@ -147,7 +147,7 @@ impl Reading {
         if let Some(words) = judge_gone(&arguments.topic, open.len(), &gone)? {
             note(format, "records_gone", &words);
         }
-        // An end that lies in the future can be waited for.
+        // It is possible to wait for an end offset in the future.
         let can_wait = matches!(arguments.to(), None | Some(To::Offset(_)));
         if can_wait {
             open.retain(|_, range| !range.is_empty());
@@ -178,7 +178,7 @@ impl Reading {
             consumer.follow(&topic);
         }
         let total = open.values().map(Range::records).sum::<Option<u64>>();
-        // Records up to the end are there already: only the broker can be waited for.
+        // Records up to the end already exist, so any wait is for the broker.
         let bounded = arguments.to().is_some();
         Ok(Self {
             client: client.clone(),
@@ -196,7 +196,7 @@ impl Reading {
     }
 
     async fn print_all(&mut self, printer: &mut Printer) -> Result<(), Failure> {
-        // Records on a terminal show how far it is.
+        // On a terminal, the records themselves show the progress.
         let progress = Progress::new(self.total.is_some() && !stdout().is_terminal());
         let mut shown = instant();
         while self.remaining > 0 && !self.open.is_empty() {
@@ -226,7 +226,7 @@ impl Reading {
         Ok(())
     }
 
-    /// Why a partition is read no further. What was to be read next may have been deleted meanwhile.
+    /// Converts a partition's fetch error into a failure. The next record may have been deleted in the meantime.
     async fn explain(&self, partition: PartitionIndex, error: ClientError) -> Failure {
         if error.code() == ErrorCode::OffsetOutOfRange {
             let name = &self.topic.name;
@@ -240,7 +240,7 @@ impl Reading {
         error.into()
     }
 
-    /// The next records, or none where a partition has come to its end without any; before it waits for them, what was printed can be seen.
+    /// Returns the next records, or `None` if a partition reached its end without any. Flushes the output before waiting.
     async fn next(&self, printer: &mut Printer) -> Result<Option<Fetched>, Failure> {
         let mut next = std::pin::pin!(self.consumer.next());
         let at_once = std::future::poll_fn(|context| Poll::Ready(next.as_mut().poll(context))).await;
@@ -257,7 +257,7 @@ impl Reading {
         }
     }
 
-    /// Partitions at whose end the consumer has passed offsets without records: markers, or aborted transactions.
+    /// Returns the partitions in which the consumer reached the end by skipping markers or aborted transactions.
     fn passed_over(&self) -> impl Iterator<Item = PartitionIndex> {
         self.open.iter().filter_map(|(&partition, range)| {
             let end = range.end?;
@@ -265,7 +265,7 @@ impl Reading {
         })
     }
 
-    /// Waits until there is one.
+    /// Waits until `passed_over` returns a partition.
     async fn pass_over(&self) {
         if self.open.values().all(|range| range.end.is_none()) {
             return std::future::pending().await;
@@ -275,10 +275,10 @@ impl Reading {
         }
     }
 
-    /// Waits as long as a record may be waited for, if that has an end, and finds out why none came.
+    /// Waits for the record timeout, if there is one, and determines why no record arrived.
     async fn time_out(&self) -> Failure {
         let Some(record_timeout) = self.record_timeout else { return std::future::pending().await };
-        // Within the time that was given: the broker is asked at its end.
+        // Probe the broker during the last part of the timeout, so that the total stays within it.
         let last_moments = ANSWERS_WITHIN.min(record_timeout / 4);
         tokio::time::sleep(record_timeout - last_moments).await;
         let (is_there, ()) =
@@ -296,7 +296,7 @@ impl Reading {
         if self.is_endless {
             self.open.entry(record.partition).or_insert(Range { next: record.offset, end: None });
         }
-        // A partition that is done, or the command.
+        // Ignore the record if its partition or the whole command is finished.
         let Some(range) = self.open.get_mut(&record.partition) else { return Ok(()) };
         if self.remaining == 0 {
             return Ok(());
@@ -315,7 +315,7 @@ impl Reading {
     }
 }
 
-/// What those partitions hold.
+/// Looks up the start and end offsets of the given partitions.
 async fn find_bounds(
     lookup: &mut Lookup<'_>,
     partitions: impl Iterator<Item = PartitionIndex>,
@@ -329,7 +329,7 @@ async fn find_bounds(
     Ok(bounds)
 }
 
-/// Those asked for, or all.
+/// Returns the requested partitions, or all if none were requested.
 fn chosen_partitions(topic: &Topic, asked_for: &[u32]) -> Result<Vec<PartitionIndex>, Failure> {
     if asked_for.is_empty() {
         return Ok((0..topic.partitions()).map(PartitionIndex).collect());

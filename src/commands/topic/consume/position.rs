@@ -1,4 +1,4 @@
-//! `--from` and `--to`.
+//! Parses the positions given with `--from` and `--to`.
 
 use ringmain_client::driver::Start;
 use ringmain_wire::ids::{Offset, TimestampMs};
@@ -10,29 +10,29 @@ use crate::time::parse_time;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct From(pub(crate) Start);
 
-/// Before what reading stops in each partition.
+/// The position before which reading stops in each partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum To {
-    /// The end as it is when the command starts.
+    /// The end offset when the command starts.
     End,
-    /// That offset, which may be still to come.
+    /// An offset, which may not exist yet.
     Offset(Offset),
-    /// The first record that is not older, or the end.
+    /// The first record at or after this time, or the end.
     Time(TimestampMs),
 }
 
 impl From {
-    /// Reads `start`, `end`, an offset, `-N` or `@TIME`.
+    /// Parses `start`, `end`, an offset, `-N` or `@TIME`.
     ///
     /// # Errors
-    /// What was expected.
+    /// Returns a description of the expected format.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         Self::parse_at(text, clock::now())
     }
 
     fn parse_at(text: &str, now: TimestampMs) -> Result<Self, String> {
         let start = match text {
-            // Kafka's names for them, too.
+            // Kafka's names are also accepted.
             "start" | "earliest" => Start::Beginning,
             "end" | "latest" => Start::End,
             _ => {
@@ -52,10 +52,10 @@ impl From {
 }
 
 impl To {
-    /// Reads `end`, an offset or `@TIME`.
+    /// Parses `end`, an offset or `@TIME`.
     ///
     /// # Errors
-    /// What was expected.
+    /// Returns a description of the expected format.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         Self::parse_at(text, clock::now())
     }
@@ -72,7 +72,7 @@ impl To {
         }
     }
 
-    /// The same as the client asks for it.
+    /// Converts this to the client's position type.
     pub(super) const fn as_start(self) -> Start {
         match self {
             Self::End => Start::End,
@@ -82,13 +82,13 @@ impl To {
     }
 }
 
-/// Where the last `records` before `end` begin, in a partition that begins at `start`.
+/// Returns the offset `records` before `end`, but not below `start`.
 pub(super) fn before_end(records: u64, start: Offset, end: Offset) -> Offset {
     let records = i64::try_from(records).unwrap_or(i64::MAX);
     Offset(end.get().saturating_sub(records)).max(start)
 }
 
-/// A number without a sign.
+/// Parses an unsigned number.
 fn parse_count(text: &str) -> Option<i64> {
     text.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse().ok()).flatten()
 }

@@ -1,4 +1,4 @@
-//! Records to stdout: in large writes while there are many, at once when there are no more.
+//! Writes records to stdout: in large writes while they keep arriving, and immediately when they stop.
 
 use std::fs::File;
 use std::io::Write;
@@ -10,17 +10,17 @@ use super::template::Template;
 use crate::failure::Failure;
 use crate::output::unbuffered_stdout;
 
-/// Written as soon as that much has gathered.
+/// The buffer is flushed when it reaches this size.
 const BUFFER_BYTES: usize = 64 * 1024;
 
-/// The form of each record.
+/// The output format of a record.
 #[derive(Clone, Debug)]
 pub(super) enum Form {
-    /// Its value and a newline.
+    /// The value followed by a newline.
     Value,
-    /// As the template says.
+    /// Formatted with a template.
     Template(Template),
-    /// An object a line.
+    /// One JSON object per line.
     Json,
 }
 
@@ -34,24 +34,24 @@ pub(super) struct Printer {
 
 impl Printer {
     /// # Errors
-    /// When there is no standard output.
+    /// Returns an error if there is no standard output.
     pub(super) fn new(form: Form) -> Result<Self, Failure> {
         Ok(Self { form, stdout: unbuffered_stdout()?, buffer: Vec::with_capacity(2 * BUFFER_BYTES) })
     }
 
-    /// Takes one record.
+    /// Buffers one record, and flushes if the buffer is full.
     ///
     /// # Errors
-    /// When stdout takes no more.
+    /// Returns an error if writing to stdout fails.
     pub(super) fn print(&mut self, record: &Record) -> Result<(), Failure> {
         render(&self.form, record, &mut self.buffer);
         if self.buffer.len() >= BUFFER_BYTES { self.flush() } else { Ok(()) }
     }
 
-    /// Writes what was taken.
+    /// Writes the buffered records.
     ///
     /// # Errors
-    /// When stdout takes no more.
+    /// Returns an error if writing to stdout fails.
     pub(super) fn flush(&mut self) -> Result<(), Failure> {
         let written = self.stdout.write_all(&self.buffer);
         self.buffer.clear();

@@ -1,10 +1,10 @@
-//! The little language of `-f`, as in kcat and rpk: a text with fields of the record in it.
+//! The template language of `-f`, as in kcat and rpk: text with placeholders for record fields.
 
 use ringmain_client::Record;
 
 use crate::escapes::read_escape;
 
-/// A template, parsed.
+/// A parsed template.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Template {
     parts: Vec<Part>,
@@ -25,10 +25,10 @@ enum Part {
 }
 
 impl Template {
-    /// Reads a template.
+    /// Parses a template.
     ///
     /// # Errors
-    /// Which field or escape is not known.
+    /// Returns an error that names the unknown field or escape.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let mut parts = Vec::new();
         let mut rest = text;
@@ -103,7 +103,7 @@ fn append(parts: &mut Vec<Part>, bytes: &[u8]) {
     }
 }
 
-/// `NAME=VALUE,NAME=VALUE`; a null value as `NAME`.
+/// Appends the headers as `NAME=VALUE,NAME=VALUE`. A header with a null value is written as `NAME`.
 fn append_headers(record: &Record, out: &mut Vec<u8>) {
     for (place, (name, value)) in record.headers.iter().enumerate() {
         if place > 0 {
@@ -131,7 +131,7 @@ pub(super) mod tests {
 
     use super::*;
 
-    /// A record with everything in it, and one with nothing.
+    /// Returns one record with all fields set, and one without key, value or headers.
     pub(in super::super) fn records() -> [Record; 2] {
         let full = Record {
             topic: "orders".into(),

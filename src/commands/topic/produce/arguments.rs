@@ -33,7 +33,7 @@ pub struct ProduceArguments {
     /// Files to read, - for stdin [default: stdin].
     #[arg(value_name = "FILE")]
     pub(super) files: Vec<PathBuf>,
-    /// What divides key and value; \t, \n, \xNN and so on are understood.
+    /// Separator between key and value; \t, \n, \xNN and so on are understood.
     #[arg(short = 'K', long, value_name = "DELIM", value_parser = parse_delimiter, conflicts_with = "key", allow_hyphen_values = true)]
     key_delimiter: Option<Delimiter>,
     /// The key of every record.
@@ -48,33 +48,34 @@ pub struct ProduceArguments {
     /// Send empty values as null.
     #[arg(short = 'Z', long)]
     empty_is_null: bool,
-    /// What ends a record [default: \n].
+    /// Record separator [default: \n].
     #[arg(short = 'D', long, value_name = "DELIM", value_parser = parse_delimiter, allow_hyphen_values = true)]
     delimiter: Option<Delimiter>,
-    /// Who has to have the record on stable storage: nobody, the leader, or more than half of the replicas.
+    /// Which replicas must have the record on stable storage: none, the leader, or a majority.
     #[arg(long, value_enum, default_value_t = AcksArgument::All)]
     acks: AcksArgument,
     /// How batches are compressed.
     #[arg(short = 'z', long = "compression", value_name = "CODEC", value_enum, default_value_t = CodecArgument::None)]
     codec: CodecArgument,
-    /// What the input is: values in lines, or records in JSON, one a line, as `topic consume --format json` prints them; only
-    /// "value" is needed [default: lines; an export with --format json].
+    /// Input format: one value per line, or one JSON record per line as `topic consume --format json` prints them; only "value" is required
+    /// [default: lines; an export with --format json].
     #[arg(long, value_name = "INPUT", value_enum, conflicts_with_all = ["key_delimiter", "key", "headers", "empty_is_null"])]
     input: Option<InputArgument>,
     /// Print `PARTITION OFFSET VALUE` for each record as soon as it is acknowledged.
     #[arg(long)]
     pub(super) report: bool,
-    /// All input is one transaction under this id: committed at its end, aborted on an error or Ctrl-C. Whoever had the id is fenced.
+    /// Send all input as one transaction with this id: committed at the end, aborted on an error or Ctrl-C. A previous holder of the id is
+    /// fenced.
     #[arg(long, value_name = "ID", conflicts_with = "report")]
     pub(super) transactional_id: Option<String>,
-    /// The broker aborts the transaction when it is open for longer; 15m at most [default: 1m].
+    /// The broker aborts the transaction if it stays open for longer than this; 15m at most [default: 1m].
     #[arg(long, value_name = "SECONDS", value_parser = parse_timeout, requires = "transactional_id")]
     pub(super) transaction_timeout: Option<Duration>,
     #[command(flatten)]
     pub(super) broker: BrokerArguments,
 }
 
-/// Bytes, at least one.
+/// A non-empty byte sequence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Delimiter(Vec<u8>);
 
@@ -104,7 +105,7 @@ enum CodecArgument {
 }
 
 impl ProduceArguments {
-    /// What is waited for.
+    /// Returns the acknowledgement level.
     pub(super) const fn acks(&self) -> Acks {
         match self.acks {
             AcksArgument::None => Acks::None,
@@ -113,7 +114,7 @@ impl ProduceArguments {
         }
     }
 
-    /// How batches are compressed.
+    /// Returns the compression codec.
     pub(super) const fn codec(&self) -> Codec {
         match self.codec {
             CodecArgument::None => Codec::None,
@@ -124,17 +125,17 @@ impl ProduceArguments {
         }
     }
 
-    /// What ends a record.
+    /// Returns the record separator.
     pub(super) fn delimiter(&self) -> Vec<u8> {
         self.delimiter.as_ref().map_or_else(|| b"\n".to_vec(), |delimiter| delimiter.0.clone())
     }
 
-    /// Whether flags say how the input is divided into records.
+    /// Returns whether the record separator was given explicitly.
     pub(super) const fn has_delimiter(&self) -> bool {
         self.delimiter.is_some()
     }
 
-    /// What the lines are, as far as flags say it.
+    /// Returns the input format, as far as the flags determine it.
     pub(super) fn lines(&self) -> Lines {
         let has_rules = self.key_delimiter.is_some()
             || self.key.is_some()
@@ -148,7 +149,7 @@ impl ProduceArguments {
         }
     }
 
-    /// How every line becomes a record.
+    /// Returns the rules for converting lines to records.
     pub(super) fn rules(&self) -> RecordRules {
         RecordRules {
             key_delimiter: self.key_delimiter.as_ref().map(|delimiter| delimiter.0.clone()),

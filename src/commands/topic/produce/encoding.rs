@@ -1,16 +1,16 @@
-//! What a file's first lines tell of how it was saved. A broker keeps bytes as they come, and who reads them may wonder.
+//! Detects encoding problems from the first line of a file. The broker stores bytes unchanged, which may surprise consumers.
 
 use crate::failure::Failure;
 
-/// Stands in front of a file that some editors save, in UTF-8.
+/// The UTF-8 byte order mark, which some editors put at the start of a file.
 pub(super) const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
-/// The same in UTF-16.
+/// The UTF-16 byte order marks.
 const BYTE_ORDER_MARKS_16: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
 
-/// Looks at lines that become records as they are.
+/// Checks the encoding of lines that are sent as records unchanged.
 #[derive(Debug)]
 pub(super) struct Encoding {
-    /// Whoever says what ends a record knows his input.
+    /// Disables the checks. A user who specifies the delimiter knows the input.
     is_trusted: bool,
     is_first_line: bool,
     told: Vec<&'static str>,
@@ -21,15 +21,15 @@ impl Encoding {
         Self { is_trusted, is_first_line: true, told: Vec::new() }
     }
 
-    /// The next line is the first of a file.
+    /// Marks the next line as the first of a file.
     pub(super) const fn begin_file(&mut self) {
         self.is_first_line = true;
     }
 
-    /// What is to be said of a line; everything once.
+    /// Checks a line and returns a note about it. Each note is returned only once.
     ///
     /// # Errors
-    /// When the file is no text that is cut at newlines.
+    /// Returns an error if the file is UTF-16, which cannot be split at newline bytes.
     pub(super) fn look(&mut self, line: &[u8]) -> Result<Option<&'static str>, Failure> {
         let is_first = core::mem::take(&mut self.is_first_line);
         if self.is_trusted {

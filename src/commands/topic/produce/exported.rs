@@ -1,4 +1,4 @@
-//! Lines that `topic consume --format json` has printed, back to the records that they were.
+//! Parses lines printed by `topic consume --format json` back into records.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -8,20 +8,20 @@ use serde::Deserialize;
 
 use super::BYTE_ORDER_MARK;
 
-/// What the lines of the input are; the first one says it for all.
+/// The format of the input lines. The first line determines it for all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lines {
-    /// None was seen yet.
+    /// No line has been read yet.
     Unseen,
-    /// Each is a value, or what the flags say.
+    /// Each line is a value, or is split as the flags specify.
     Plain,
-    /// Each is an exported record.
+    /// Each line is an exported record.
     Exported,
-    /// Each is a record, as somebody may have written it.
+    /// Each line is a JSON record, possibly handwritten.
     Records,
 }
 
-/// A record as a line of JSON says it.
+/// A record parsed from a line of JSON.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ImportedRecord {
     pub(super) partition: Option<PartitionIndex>,
@@ -31,7 +31,7 @@ pub(super) struct ImportedRecord {
     pub(super) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
 
-/// Its line. Other fields are of later versions.
+/// The JSON form of an exported record. Unknown fields come from later versions and are ignored.
 #[derive(Deserialize)]
 struct Document {
     topic: String,
@@ -57,10 +57,10 @@ enum Field {
 }
 
 impl ImportedRecord {
-    /// Reads a line.
+    /// Parses an exported line.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Returns a description of the problem.
     pub(super) fn parse(line: &[u8]) -> Result<Self, String> {
         let line = line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line);
         let document: Document = serde_json::from_slice(line).map_err(|error| error.to_string())?;
@@ -81,12 +81,12 @@ impl ImportedRecord {
         })
     }
 
-    /// Its headers as a record borrows them.
+    /// Returns the headers in the borrowed form that a record needs.
     pub(super) fn borrow_headers(&self) -> super::BorrowedHeaders<'_> {
         self.headers.iter().map(|(name, value)| (name.as_slice(), value.as_deref())).collect()
     }
 
-    /// The record to be produced: to `partition` if there is one, else to the one that it names. `now` is the time of one that has none.
+    /// Builds the record to produce. `partition` overrides the record's own partition. `now` is used if the record has no timestamp.
     pub(super) fn record<'a>(
         &'a self,
         partition: Option<PartitionIndex>,

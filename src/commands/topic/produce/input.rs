@@ -1,4 +1,4 @@
-//! Stdin or files, read by a thread of its own so that an interrupt is heard while nothing comes.
+//! Reads stdin or files on a separate thread, so that an interrupt is handled while input is blocked.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -8,29 +8,29 @@ use tokio::sync::mpsc;
 
 use crate::failure::Failure;
 
-/// Room for one read.
+/// The buffer size of one read.
 const READ_BYTES: usize = 64 * 1024;
-/// Reads that wait to be taken.
+/// The maximum number of queued reads.
 const READS_WAITING_MAX: usize = 4;
 
-/// What the thread has read.
+/// A message from the reader thread.
 #[derive(Debug)]
 pub(super) enum Piece {
-    /// Bytes.
+    /// A chunk of input.
     Bytes(Vec<u8>),
-    /// One of the files ends here, and so does its last record.
+    /// The end of a file, which also ends its last record.
     EndOfFile,
     /// A file cannot be read.
     Failed(Failure),
 }
 
-/// The pieces as they come; `None` after the last.
+/// The receiver of input chunks. It yields `None` after the last.
 pub(super) type Input = mpsc::Receiver<Piece>;
 
-/// Opens all of `files` (`-` is stdin; none at all, too) and begins to read them in turn.
+/// Opens all of `files` and starts reading them in order. `-` or an empty list means stdin.
 ///
 /// # Errors
-/// Which of them cannot be opened.
+/// Returns an error that names the file that cannot be opened.
 pub(super) fn open(files: &[PathBuf]) -> Result<Input, Failure> {
     let stdin = [PathBuf::from("-")];
     let files = if files.is_empty() { &stdin } else { files };
@@ -59,7 +59,7 @@ pub(super) fn open(files: &[PathBuf]) -> Result<Input, Failure> {
     Ok(receiver)
 }
 
-/// Bytes of all of `files`, where each is a file with an end.
+/// Returns the total size of `files`, if all are regular files.
 pub(super) fn known_bytes(files: &[PathBuf]) -> Option<u64> {
     let stdin = [PathBuf::from("-")];
     let files = if files.is_empty() { &stdin } else { files };
@@ -71,7 +71,7 @@ pub(super) fn known_bytes(files: &[PathBuf]) -> Option<u64> {
     lengths.sum()
 }
 
-/// Until the end, or until nobody listens any more.
+/// Reads until the end of the source, or until the receiver is dropped.
 fn read_all(mut source: impl Read, sender: &mpsc::Sender<Piece>) -> io::Result<()> {
     loop {
         let mut bytes = vec![0; READ_BYTES];

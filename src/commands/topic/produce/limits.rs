@@ -1,4 +1,4 @@
-//! What a topic takes at once, and what to tell whoever sends more.
+//! A topic's batch size limit, and the error message for records that exceed it.
 
 use ringmain_client::{ClientError, ProduceRecord};
 use ringmain_metadata::config::{MAX_MESSAGE_BYTES_DEFAULT, MAX_MESSAGE_BYTES_LIMIT};
@@ -7,7 +7,7 @@ use ringmain_wire::native::messages::TopicDescription;
 
 use crate::failure::Failure;
 
-/// What a batch of one record takes besides key, value and headers, with room to spare.
+/// A generous estimate of the size of a one-record batch, excluding key, value and headers.
 const BATCH_OVERHEAD_BYTES: usize = 256;
 
 /// `max.message.bytes` of a topic.
@@ -17,19 +17,19 @@ pub(super) struct BatchLimit {
 }
 
 impl BatchLimit {
-    /// That of a topic.
+    /// Returns the limit of a topic.
     pub(super) fn of(topic: &TopicDescription) -> Self {
         let set = topic.configs.iter().find(|entry| entry.key == "max.message.bytes");
         let bytes = set.and_then(|entry| entry.value.parse().ok());
         Self { bytes: bytes.unwrap_or(MAX_MESSAGE_BYTES_DEFAULT).min(MAX_MESSAGE_BYTES_LIMIT) }
     }
 
-    /// Bytes of records that fit a batch before compression.
+    /// Returns how many bytes of uncompressed records fit in a batch.
     pub(super) const fn records_bytes_max(self) -> usize {
         (self.bytes as usize).saturating_sub(BATCH_OVERHEAD_BYTES)
     }
 
-    /// Why a record of `bytes` could not be produced to `topic`; `number` says which of the input it is.
+    /// Explains why a record of `bytes` bytes could not be produced to `topic`. `number` is its position in the input.
     pub(super) fn explain(self, topic: &str, number: u64, bytes: usize, error: ClientError) -> Failure {
         if error.code() != ErrorCode::MessageTooLarge {
             return error.into();
@@ -49,7 +49,7 @@ impl BatchLimit {
     }
 }
 
-/// Length of a record: key, value and headers.
+/// Returns the size of a record's key, value and headers.
 pub(super) fn record_bytes(record: &ProduceRecord<'_>) -> usize {
     let field = |field: Option<&[u8]>| field.map_or(0, <[u8]>::len);
     let headers: usize = record.headers.iter().map(|&(name, value)| name.len() + field(value)).sum();

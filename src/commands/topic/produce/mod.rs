@@ -1,4 +1,4 @@
-//! `topic produce`: lines to records, until each has its acknowledgement.
+//! `topic produce`: sends input lines as records and waits until each is acknowledged.
 
 mod arguments;
 mod encoding;
@@ -41,19 +41,19 @@ use crate::failure::{Failure, note};
 use crate::output::{PROGRESS_EVERY, Progress, bar, stdout_closed};
 use crate::session::{Interrupts, telling_of_silence, with_client};
 
-/// How long each record may take, retries over restarts of the broker included, unless told otherwise.
+/// The default delivery timeout of a record, including retries across broker restarts.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(120);
-/// How long an interrupted command waits for what is on its way.
+/// How long an interrupted command waits for in-flight records.
 const INTERRUPTED_AT_MOST: Duration = Duration::from_secs(5);
-/// Short enough for people who type, long enough to fill batches from a pipe.
+/// Short enough for interactive input, long enough to fill batches from a pipe.
 const LINGER: Duration = Duration::from_millis(5);
 /// The largest record, and so the longest line.
 const RECORD_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// So many lines are looked at for records that would become values: a number or a comment may stand in front of them.
+/// The number of lines checked for JSON records that would be sent as plain values. A number or a comment may precede them.
 const GUESSES: u32 = 1_000;
-/// The longest line that may be an exported record: some letters are six in JSON, and each header has names for its parts.
+/// The longest line that may be an exported record. Some characters take six bytes in JSON, and each header adds field names.
 const EXPORTED_BYTES_MAX: usize = 8 * RECORD_BYTES_MAX;
-/// Memory for records on their way.
+/// The memory limit for in-flight records.
 const BUFFER_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// Produces all input.
@@ -95,7 +95,7 @@ pub(super) fn run(arguments: &ProduceArguments, format: Format) -> Result<(), Fa
             report,
             format,
             interrupts: Interrupts::listen()?,
-            // Whoever types, or reads the report, is not to be disturbed.
+            // Do not disturb interactive input or a report on the terminal.
             progress: Progress::new(!(stdin().is_terminal() || arguments.report && stdout().is_terminal())),
             progress_due: tokio::time::interval(PROGRESS_EVERY),
             input_bytes: input::known_bytes(&arguments.files),
@@ -124,7 +124,7 @@ pub(super) fn run(arguments: &ProduceArguments, format: Format) -> Result<(), Fa
     })
 }
 
-/// What the topic takes; asked before the first line is read: whoever types should hear of a wrong name at once.
+/// Looks up the topic's batch limit. This happens before any input is read, so that a wrong name is reported immediately.
 async fn find_limit(client: &Client, arguments: &ProduceArguments) -> Result<BatchLimit, Failure> {
     let described = match client.describe_topic(&arguments.topic).await {
         Ok(described) => described,
@@ -144,45 +144,45 @@ fn producer_config(arguments: &ProduceArguments, limit: BatchLimit) -> ProducerC
         batch_bytes: ProducerConfig::default().batch_bytes.min(limit.records_bytes_max()),
         record_bytes_max: RECORD_BYTES_MAX,
         buffer_bytes_max: BUFFER_BYTES_MAX,
-        // Beside a transaction the ordinary producer is idle, and needs no id.
+        // With a transaction the ordinary producer is idle and needs no producer id.
         idempotent: arguments.transactional_id.is_none(),
         delivery_timeout: arguments.broker.timeout.unwrap_or(TIMEOUT_DEFAULT),
     }
 }
 
-/// Why nothing more is read.
+/// The reason why reading the input stopped.
 enum Ending {
     InputDone,
     Interrupted,
     Failed(Failure),
 }
 
-/// What is remembered of a record on its way.
+/// The context kept for an in-flight record.
 struct Sent {
-    /// Which record of the input it is, from 1.
+    /// The record's number in the input, starting at 1.
     number: u64,
-    /// Its length: key, value and headers.
+    /// The size of its key, value and headers.
     bytes: usize,
-    /// Its value, where that has to be reported.
+    /// Its value, if `--report` needs it.
     reported: Option<Option<Vec<u8>>>,
 }
 
 /// A record's outcome.
 type Outcome = (Result<Delivered, ClientError>, Sent);
 
-/// One run of the command.
+/// The state of one run of the command.
 struct Production<'a> {
     topic: &'a str,
     limit: BatchLimit,
     producer: Producer,
-    /// Takes the records in place of the producer.
+    /// If present, records are sent through this instead of the producer.
     transaction: Option<Transaction<'a>>,
     rules: &'a RecordRules,
     headers: &'a BorrowedHeaders<'a>,
     lines: Lines,
-    /// Lines that are still looked at for records that nobody has announced.
+    /// The number of lines still to be checked for unannounced JSON records.
     guesses_left: u32,
-    /// Which line it is, from 1.
+    /// The current line number, starting at 1.
     line: u64,
     encoding: Encoding,
     outstanding: Outstanding<PendingDelivery, Sent>,
@@ -191,17 +191,17 @@ struct Production<'a> {
     interrupts: Interrupts,
     progress: Progress,
     progress_due: Interval,
-    /// Of all input, where that is known.
+    /// The total size of the input, if known.
     input_bytes: Option<u64>,
     read_bytes: u64,
-    /// Records that the producer took.
+    /// The number of records that the producer accepted.
     taken: u64,
-    /// Those of them that were acknowledged.
+    /// The number of records that were acknowledged.
     landed: u64,
 }
 
 impl Production<'_> {
-    /// Reads to the end, or to the first failure.
+    /// Reads and sends the input until it ends or something fails.
     async fn read(&mut self, pieces: &mut Input, mut splitter: Splitter) -> Result<(), Ending> {
         let mut stdout_closed = std::pin::pin!(stdout_closed());
         loop {
@@ -235,7 +235,7 @@ impl Production<'_> {
         }
     }
 
-    /// Makes a record of one line, and sends it.
+    /// Converts one line to a record and sends it.
     async fn take(&mut self, line: &[u8]) -> Result<(), Ending> {
         self.line += 1;
         if self.lines == Lines::Unseen {
@@ -272,7 +272,7 @@ impl Production<'_> {
         self.send(&rules.record(line, headers, clock::now())).await
     }
 
-    /// What the lines are, by the first one.
+    /// Determines the input format from the first line.
     fn judge_first(&self, line: &[u8]) -> Lines {
         let is_exported = self.format == Format::Json && ImportedRecord::parse(line).is_ok();
         if is_exported { Lines::Exported } else { Lines::Plain }
@@ -289,7 +289,7 @@ impl Production<'_> {
         Ending::Failed(Failure::failed("input", message))
     }
 
-    /// Gives one record to the producer, booking outcomes meanwhile.
+    /// Passes one record to the producer, handling outcomes while it waits.
     async fn send(&mut self, record: &ProduceRecord<'_>) -> Result<(), Ending> {
         let (number, bytes) = (self.taken + 1, record_bytes(record));
         if self.transaction.is_some() {
@@ -305,7 +305,7 @@ impl Production<'_> {
                 biased;
                 () = self.interrupts.next() => return Err(Ending::Interrupted),
                 _ = self.progress_due.tick() => self.show_progress(),
-                // Makes room.
+                // A completed record frees buffer space.
                 outcome = self.outstanding.next() => self.book(outcome)?,
                 sent = self.producer.send(self.topic, record) => {
                     break sent.map_err(|error| self.refused(error, number, bytes))?;
@@ -328,7 +328,7 @@ impl Production<'_> {
         if let (Some(report), Some(value)) = (&mut self.report, reported)
             && let Err(failure) = report.write(&delivered, value.as_deref())
         {
-            // Said once; what is on its way still lands.
+            // Report the failure only once. In-flight records are still delivered.
             self.report = None;
             return Err(Ending::Failed(failure));
         }
@@ -339,20 +339,20 @@ impl Production<'_> {
         Ending::Failed(self.limit.explain(self.topic, number, bytes, error))
     }
 
-    /// Waits for what is on its way, and says how it went.
+    /// Waits for in-flight records and returns the command's result.
     async fn settle(mut self, mut ending: Ending) -> Result<(), Failure> {
         let read_all = matches!(ending, Ending::InputDone);
         if !matches!(ending, Ending::Interrupted)
             && let Err(later) = self.collect().await
         {
-            // What failed first is what has to be told; a closed stdout is no failure.
+            // Report the first failure. A closed stdout does not count as one.
             let told = matches!(&ending, Ending::Failed(failure) if *failure != Failure::StdoutClosed);
             if !told || matches!(later, Ending::Interrupted) {
                 ending = later;
             }
         }
         if matches!(ending, Ending::Interrupted) {
-            // Late, interrupted again or failed: the numbers say it.
+            // Ignore a timeout, second interrupt or failure: the counts below show the result.
             let _ = tokio::time::timeout(INTERRUPTED_AT_MOST, self.collect()).await;
         }
         let (landed, taken) = (self.landed, self.taken);
@@ -367,7 +367,7 @@ impl Production<'_> {
             Ending::Failed(Failure::StdoutClosed) if read_all && landed == taken => {
                 Err(Failure::StdoutClosed)
             }
-            // Nobody wants the report any more, but the records are wanted.
+            // The report has no reader, but the records were still meant to be sent, so this is a failure.
             Ending::Failed(Failure::StdoutClosed) => {
                 let rest = if read_all { "" } else { ", no more were read" };
                 let were = agreeing(landed, "was", "were");
@@ -381,7 +381,7 @@ impl Production<'_> {
         }
     }
 
-    /// Until nothing is on its way. The first failure is returned at the end, an interrupt at once.
+    /// Waits for all in-flight records. Returns the first failure at the end, or an interrupt immediately.
     async fn collect(&mut self) -> Result<(), Ending> {
         let mut collected = Ok(());
         while self.outstanding.len() > 0 {

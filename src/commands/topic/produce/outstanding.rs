@@ -1,4 +1,4 @@
-//! Records on their way, collected in the order in which their outcomes become known.
+//! Tracks in-flight records and yields them in order of completion.
 
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
@@ -8,9 +8,9 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use tokio::task::unconstrained;
 
-/// Futures with a companion each, given back in the order in which they end.
+/// A set of futures, each with an associated value, returned in order of completion.
 pub(super) struct Outstanding<F: Future, C> {
-    /// From the oldest that is not taken; `None` are those taken out of turn.
+    /// The entries, starting with the oldest not yet taken. `None` marks one that was taken out of order.
     entries: VecDeque<Option<(State<F>, C)>>,
     /// Number of the first entry.
     first: u64,
@@ -23,7 +23,7 @@ enum State<F: Future> {
     Ended(F::Output),
 }
 
-/// Numbers of the entries that were woken, and who waits for one.
+/// The numbers of the woken entries, and the waker of the task that waits for one.
 #[derive(Debug, Default)]
 struct Ready {
     numbers: VecDeque<u64>,
@@ -35,7 +35,7 @@ impl<F: Future + Unpin, C> Outstanding<F, C> {
         Self { entries: VecDeque::new(), first: 0, count: 0, ready: Arc::default() }
     }
 
-    /// How many are not taken yet.
+    /// Returns the number of entries not yet taken.
     pub(super) const fn len(&self) -> usize {
         self.count
     }
@@ -43,7 +43,7 @@ impl<F: Future + Unpin, C> Outstanding<F, C> {
     /// Adds a future.
     pub(super) fn push(&mut self, mut future: F, companion: C) {
         let number = self.first + self.entries.len() as u64;
-        // Polled at once, so that it is in line as soon as it ends: before any that ends after it.
+        // Poll immediately to register the waker, so that the future is queued ahead of any that completes after it.
         let state = match self.poll(&mut future, number) {
             Poll::Ready(outcome) => {
                 lock(&self.ready).numbers.push_back(number);
@@ -55,13 +55,13 @@ impl<F: Future + Unpin, C> Outstanding<F, C> {
         self.count += 1;
     }
 
-    /// The next outcome that is known already.
+    /// Returns the next completed outcome without waiting.
     pub(super) fn take(&mut self) -> Option<(F::Output, C)> {
         loop {
             let number = lock(&self.ready).numbers.pop_front()?;
             let place = number.checked_sub(self.first).and_then(|place| usize::try_from(place).ok());
             let entry = place.and_then(|place| self.entries.get_mut(place)).and_then(Option::take);
-            // Woken twice, and taken the first time.
+            // The entry was woken twice and has already been taken.
             let (Some(place), Some((state, companion))) = (place, entry) else { continue };
             let state = match state {
                 State::Running(mut future) => match self.poll(&mut future, number) {
@@ -84,10 +84,10 @@ impl<F: Future + Unpin, C> Outstanding<F, C> {
         }
     }
 
-    /// Waits for the next outcome; for ever while nothing is outstanding. Nothing is lost when it is dropped.
+    /// Waits for the next outcome, forever if nothing is outstanding. This method is cancel safe.
     pub(super) async fn next(&mut self) -> (F::Output, C) {
         poll_fn(|context| {
-            // Registered before looking, so that an outcome in between is not missed.
+            // Register the waker before checking, so that an outcome in between is not missed.
             lock(&self.ready).waiting = Some(context.waker().clone());
             match self.take() {
                 Some(taken) => {
@@ -100,14 +100,14 @@ impl<F: Future + Unpin, C> Outstanding<F, C> {
         .await
     }
 
-    /// Without tokio's budget: a poll that it stops would look like an end out of turn.
+    /// Polls outside tokio's cooperative budget, because a forced yield would look like an out-of-order completion.
     fn poll(&self, future: &mut F, number: u64) -> Poll<F::Output> {
         let waker = Waker::from(Arc::new(EntryWaker { ready: Arc::clone(&self.ready), number }));
         Pin::new(&mut unconstrained(future)).poll(&mut Context::from_waker(&waker))
     }
 }
 
-/// Puts the number of one entry into the line of those that are ready.
+/// A waker that adds its entry's number to the ready queue.
 struct EntryWaker {
     ready: Arc<Mutex<Ready>>,
     number: u64,

@@ -1,12 +1,12 @@
-//! A line to a record: where the key ends, which values are null.
+//! Converts a line to a record: splits off the key and decides which values are null.
 
 use ringmain_client::ProduceRecord;
 use ringmain_wire::ids::{PartitionIndex, TimestampMs};
 
-/// How every line becomes a record.
+/// The rules for converting lines to records.
 #[derive(Debug)]
 pub(super) struct RecordRules {
-    /// What stands between key and value.
+    /// The separator between key and value.
     pub(super) key_delimiter: Option<Vec<u8>>,
     /// The key of every record.
     pub(super) key: Option<Vec<u8>>,
@@ -26,10 +26,10 @@ pub(super) struct Header {
 }
 
 impl Header {
-    /// Reads `NAME=VALUE`; the value may be empty and may hold further equals signs.
+    /// Parses `NAME=VALUE`. The value may be empty or contain further equals signs.
     ///
     /// # Errors
-    /// What was expected.
+    /// Returns a description of the expected format.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         match text.split_once('=') {
             Some((name, value)) if !name.is_empty() => {
@@ -40,16 +40,16 @@ impl Header {
     }
 }
 
-/// Headers as a record borrows them.
+/// Headers in the borrowed form that a record needs.
 pub(super) type BorrowedHeaders<'a> = Vec<(&'a [u8], Option<&'a [u8]>)>;
 
 impl RecordRules {
-    /// The headers of every record.
+    /// Returns the headers that every record gets.
     pub(super) fn borrow_headers(&self) -> BorrowedHeaders<'_> {
         self.headers.iter().map(|header| (header.name.as_bytes(), Some(header.value.as_bytes()))).collect()
     }
 
-    /// The record of one line.
+    /// Builds the record for one line.
     pub(super) fn record<'a>(
         &'a self,
         line: &'a [u8],

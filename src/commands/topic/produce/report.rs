@@ -1,4 +1,4 @@
-//! `--report`: a line for each acknowledged record, in one write, as soon as it is acknowledged.
+//! `--report`: prints a line for each record, in a single write, as soon as it is acknowledged.
 
 use std::fs::File;
 use std::io::Write;
@@ -21,15 +21,15 @@ pub(super) struct Report {
 
 impl Report {
     /// # Errors
-    /// When there is no standard output.
+    /// Returns an error if there is no standard output.
     pub(super) fn new(format: Format) -> Result<Self, Failure> {
         Ok(Self { stdout: unbuffered_stdout()?, format, line: Vec::new() })
     }
 
-    /// Writes the line of one record.
+    /// Writes the line for one record.
     ///
     /// # Errors
-    /// When stdout takes no more.
+    /// Returns an error if writing to stdout fails.
     pub(super) fn write(&mut self, delivered: &Delivered, value: Option<&[u8]>) -> Result<(), Failure> {
         self.line.clear();
         render(self.format, delivered, value, &mut self.line);
@@ -39,7 +39,7 @@ impl Report {
 }
 
 fn render(format: Format, delivered: &Delivered, value: Option<&[u8]>, line: &mut Vec<u8>) {
-    /// Fields may only be added: programs read them.
+    /// The JSON output line. Programs parse it, so fields may only be added.
     #[derive(Serialize)]
     struct Document<'a> {
         partition: u32,
@@ -54,7 +54,7 @@ fn render(format: Format, delivered: &Delivered, value: Option<&[u8]>, line: &mu
             serde_json::to_writer(&mut *line, &document).expect("writing to memory does not fail");
         }
         Format::Text => {
-            // A duplicate so old that the broker has forgotten its offset.
+            // The offset is unknown for a duplicate so old that the broker no longer tracks it.
             let offset = offset.unwrap_or(-1);
             line.extend_from_slice(format!("{partition} {offset} ").as_bytes());
             line.extend_from_slice(value.unwrap_or_default());

@@ -1,4 +1,4 @@
-//! Bytes to records: cut at a delimiter, however the bytes come in pieces.
+//! Splits a byte stream into records at a delimiter, regardless of how the stream is chunked.
 
 use std::ops::Range;
 
@@ -8,25 +8,25 @@ pub(super) struct Splitter {
     delimiter: Vec<u8>,
     record_bytes_max: usize,
     buffer: Vec<u8>,
-    /// Before it everything was given.
+    /// The start of the data that has not been returned yet.
     start: usize,
-    /// Before it no delimiter begins that was not given.
+    /// The position at which the search for the next delimiter resumes.
     searched: usize,
 }
 
-/// A record without its delimiter would be longer than allowed.
+/// The error for a record that exceeds the size limit, not counting its delimiter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct TooLong;
 
 impl Splitter {
     /// # Panics
-    /// When the delimiter is empty.
+    /// Panics if the delimiter is empty.
     pub(super) fn new(delimiter: Vec<u8>, record_bytes_max: usize) -> Self {
         assert!(!delimiter.is_empty(), "a stream is cut at something");
         Self { delimiter, record_bytes_max, buffer: Vec::new(), start: 0, searched: 0 }
     }
 
-    /// Takes the next piece.
+    /// Appends the next chunk.
     pub(super) fn push(&mut self, bytes: &[u8]) {
         self.buffer.drain(..self.start);
         self.searched -= self.start;
@@ -34,7 +34,7 @@ impl Splitter {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// The next record that is whole.
+    /// Returns the next complete record.
     pub(super) fn next(&mut self) -> Result<Option<&[u8]>, TooLong> {
         let found = self.find();
         let end = found.unwrap_or(self.buffer.len());
@@ -52,7 +52,7 @@ impl Splitter {
         Ok(Some(&self.buffer[record]))
     }
 
-    /// What is left at the end of the stream: a last record without a delimiter, if it is not empty.
+    /// Returns the last record of the stream if it is non-empty and has no delimiter.
     pub(super) fn finish(&mut self) -> Option<&[u8]> {
         let rest: Range<usize> = self.start..self.buffer.len();
         self.start = rest.end;

@@ -1,4 +1,4 @@
-//! `--transactional-id`: all input is one transaction.
+//! `--transactional-id`: sends all input as one transaction.
 
 use std::time::Duration;
 
@@ -8,13 +8,14 @@ use ringmain_wire::plural::counted;
 use super::{Ending, INTERRUPTED_AT_MOST, Production};
 use crate::failure::Failure;
 
-/// How long the transaction may be open unless told otherwise.
+/// The default transaction timeout.
 pub(super) const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
-/// Ctrl-C also ends whoever writes the input, and the end of the input may be noticed first.
+/// How long to wait for a signal before committing. Ctrl-C also ends the process that writes the input, and the end of input may be noticed
+/// first.
 const SIGNAL_HEARD_WITHIN: Duration = Duration::from_millis(5);
 
 impl Production<'_> {
-    /// Gives one record of `bytes` to the transaction.
+    /// Sends one record of `bytes` bytes in the transaction.
     pub(super) async fn send_in_transaction(
         &mut self,
         record: &ProduceRecord<'_>,
@@ -34,7 +35,7 @@ impl Production<'_> {
         Ok(())
     }
 
-    /// Commits at the end of the input, else aborts, and says how it went.
+    /// Commits if the input ended normally, and aborts otherwise. Returns the command's result.
     pub(super) async fn conclude(
         mut self,
         mut transaction: Transaction<'_>,
@@ -71,7 +72,7 @@ impl Production<'_> {
                 Ok(()) => return Ok(()),
                 Err(error @ ClientError::CommitUnknown { .. }) => Failure::from(error),
                 Err(error @ ClientError::Transaction { .. }) => return Err(explain(error).followed_by(aborted)),
-                // Then the abort may have been refused, too.
+                // After such an error the abort may also have been rejected.
                 Err(error) => return Err(Failure::from(error).followed_by("; nothing of the transaction counts, and it may be open until its time-out")),
             },
             () = self.interrupts.next() => {
@@ -82,7 +83,7 @@ impl Production<'_> {
     }
 }
 
-/// Waits until the transaction has failed, if there is one.
+/// Waits until the transaction fails. Never completes if there is no transaction.
 pub(super) async fn failed(transaction: Option<&Transaction<'_>>) -> Ending {
     match transaction {
         Some(transaction) => Ending::Failed(explain(transaction.failed().await)),

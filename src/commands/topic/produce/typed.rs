@@ -1,4 +1,4 @@
-//! Records that somebody has written as JSON, one a line.
+//! Parses handwritten JSON records, one per line.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use super::BYTE_ORDER_MARK;
 use super::exported::ImportedRecord;
 
-/// A record as people write it, in the forms that HTTP takes, too. What else an export has is passed over.
+/// A handwritten record, in the forms that the HTTP API also accepts. The other fields of an export are ignored.
 #[derive(Deserialize)]
 struct Document<'a> {
     #[serde(borrow, default, deserialize_with = "present")]
@@ -38,16 +38,16 @@ struct Base64 {
     base64: String,
 }
 
-/// A null that is there is told from a field that is not.
+/// Distinguishes an explicit null from a missing field.
 fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<&'de RawValue>, D::Error> {
     <&RawValue>::deserialize(deserializer).map(Some)
 }
 
 impl ImportedRecord {
-    /// Reads a line; `None` where it is blank.
+    /// Parses a line. Returns `None` if it is blank.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Returns a description of the problem.
     pub(super) fn read(line: &[u8]) -> Result<Option<Self>, String> {
         let line = line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line).trim_ascii();
         if line.is_empty() {
@@ -75,7 +75,7 @@ impl ImportedRecord {
     }
 }
 
-/// Text as it reads, base64 as the bytes that it stands for, null as none, and all else as it is written.
+/// Converts a field to bytes: a string is unescaped, base64 is decoded, null becomes `None`, and any other JSON is kept verbatim.
 fn bytes(field: &RawValue) -> Result<Option<Vec<u8>>, String> {
     let written = field.get();
     if written == "null" {
@@ -94,7 +94,7 @@ fn bytes(field: &RawValue) -> Result<Option<Vec<u8>>, String> {
     }
 }
 
-/// Whether a line that becomes a value as it is looks like a record, or like the beginning of a list of them.
+/// Returns whether a line that is sent as a plain value looks like a JSON record or the start of a list of them.
 pub(super) fn looks_like_record(line: &[u8]) -> bool {
     let line = line.trim_ascii_start();
     let rest = line.strip_prefix(b"[").unwrap_or(line).trim_ascii_start();

@@ -1,8 +1,8 @@
-//! Who is to read what: `uniform` gives everybody as many partitions as anybody else and moves as few as that takes; `range` gives
-//! neighbouring partitions of each topic, the same ones of topics that are alike.
+//! The partition assignors. `uniform` balances the number of partitions per member while moving as few as possible. `range` assigns
+//! contiguous ranges of each topic, and the same ranges of topics that are alike.
 //!
-//! Groups may read very much, so this is worked out in pieces, from what members read and had when it began. Topics that the same members
-//! read are one class: of these it does not matter which one a partition is of.
+//! Groups may subscribe to very many partitions, so the assignment is computed incrementally from a snapshot of the subscriptions and
+//! previous assignments. Topics with the same subscribers form a class, within which partitions are interchangeable.
 
 use core::ops::Bound;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -15,12 +15,12 @@ use super::interests::Reads;
 use crate::groups::Name;
 use crate::groups::allowance::Allowance;
 
-/// Partitions or topics that are dealt with between two looks at what is left of an allowance.
+/// The number of partitions or topics processed between checks of the allowance.
 const PIECE: usize = 128;
-/// So many of them take a step.
+/// The number of partitions or topics whose processing counts as one step.
 const PIECES_A_STEP: usize = 8;
 
-/// A way of assigning.
+/// An assignment strategy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Assignor {
     #[default]
@@ -41,38 +41,38 @@ impl Assignor {
     }
 }
 
-/// A member that wants to read.
+/// A member, as input to the assignor.
 #[derive(Debug)]
 pub(super) struct Reader {
     pub(super) id: Name,
-    /// Of equals, this decides: the same after a restart of a static member.
+    /// The tie-breaker between equal members. It is stable across restarts of a static member.
     pub(super) order: Name,
-    /// Its place among the interests of the group.
+    /// The index of the member's subscription among the group's interests.
     pub(super) kind: usize,
-    /// What it was to read so far.
+    /// The member's previous target assignment.
     pub(super) had: Arc<Partitions>,
 }
 
-/// What each reader is to have, on the way.
+/// An assignment that is being computed.
 #[derive(Debug)]
 pub(super) struct Assigning {
     assignor: Assignor,
-    /// What each kind of readers reads.
+    /// The subscribed topics of each kind of reader.
     kinds: Vec<Arc<Reads>>,
     readers: Vec<Reader>,
     step: Step,
-    /// The kinds that read a topic.
+    /// For each topic: its number of partitions and the kinds that subscribe to it.
     found: BTreeMap<TopicId, (u32, Vec<usize>)>,
-    /// By id.
+    /// Sorted by topic id.
     topics: Vec<Topic>,
     classes: Vec<Class>,
-    /// The readers of partitions, by the numbers that partitions have here.
+    /// The reader of each partition, indexed by the partition's number in this computation.
     owners: Vec<Option<u32>>,
-    /// What each reader is to have, by class.
+    /// Each reader's new assignment, by class.
     shares: Vec<Share>,
-    /// Readers of each kind, by how many partitions they have.
+    /// The readers of each kind, ordered by their number of partitions.
     loads: Vec<BTreeSet<(usize, usize)>>,
-    /// What is new for a reader.
+    /// The readers whose assignment has changed, with the new assignment.
     changed: Vec<(Name, Arc<Partitions>)>,
 }
 
@@ -87,12 +87,12 @@ struct Share {
 struct Topic {
     id: TopicId,
     partitions: u32,
-    /// The number of its first partition.
+    /// The number of the topic's first partition.
     first: usize,
     class: usize,
 }
 
-/// Topics that the same kinds of readers read.
+/// Topics that are subscribed to by the same kinds of readers.
 #[derive(Debug)]
 struct Class {
     kinds: Vec<usize>,
@@ -101,24 +101,24 @@ struct Class {
 
 #[derive(Debug)]
 enum Step {
-    /// Which topics there are: what that kind reads behind that topic comes next.
+    /// Collects the topics, continuing with the topics of `kind` after `after`.
     Gather { kind: usize, after: Option<Name> },
-    /// Topics get places, and their partitions numbers.
+    /// Assigns indexes to the topics and numbers to their partitions.
     Number(BTreeMap<Vec<usize>, usize>),
-    /// Whoever had something keeps it for now.
+    /// Lets each reader keep its previous partitions for now.
     Keep { reader: usize, after: Option<PartitionId> },
-    /// What nobody has is given out, class by class.
+    /// Distributes the unowned partitions, class by class.
     Give { order: Vec<usize>, topic: usize, index: u32 },
-    /// Whoever has more than others gives some of it.
+    /// Moves partitions from readers that have more to readers that have fewer.
     Level { givers: BTreeSet<(usize, usize)>, has_moved: bool },
-    /// Ranges of the topics of one class after the other, for its readers in their order.
+    /// Divides the topics into ranges for their readers in order, class by class.
     Divide { class: usize, topic: usize, readers: Vec<usize> },
-    /// The numbers are partitions again.
+    /// Converts the numbers back to partition ids.
     Collect { reader: usize },
 }
 
 impl Assigning {
-    /// Nothing is worked out yet.
+    /// Starts a new computation.
     pub(super) fn new(assignor: Assignor, kinds: Vec<Arc<Reads>>, readers: Vec<Reader>) -> Self {
         Self {
             assignor,
@@ -135,14 +135,14 @@ impl Assigning {
         }
     }
 
-    /// A static reader is back under another id.
+    /// Renames a static member that has rejoined under a new id.
     pub(super) fn rename(&mut self, before: &Name, id: &Name) {
         let readers = self.readers.iter_mut().map(|reader| &mut reader.id);
         let known = readers.chain(self.changed.iter_mut().map(|(id, _)| id));
         known.filter(|known| *known == before).for_each(|known| known.clone_from(id));
     }
 
-    /// Goes on. In the end: whoever is to have something else than it had, and what.
+    /// Continues the computation. When it is done, returns the members whose assignment has changed, with their new assignments.
     pub(super) fn go_on(&mut self, left: &mut Allowance) -> Option<Vec<(Name, Arc<Partitions>)>> {
         while left.is_left() {
             let step = core::mem::replace(&mut self.step, Step::Collect { reader: 0 });
@@ -203,7 +203,7 @@ impl Assigning {
     fn keep(&mut self, reader: usize, after: Option<PartitionId>, left: &mut Allowance) -> Step {
         let Some(Reader { kind, had, .. }) = self.readers.get(reader) else {
             let mut order: Vec<usize> = (0..self.classes.len()).collect();
-            // What few can read is given out first; the last one is next.
+            // Distribute the classes with the fewest readers first. `order` is consumed from its end.
             let readers = |&class: &usize| {
                 let kinds = self.classes[class].kinds.iter();
                 core::cmp::Reverse((kinds.map(|&kind| self.loads[kind].len()).sum::<usize>(), class))
@@ -268,8 +268,8 @@ impl Assigning {
         }
     }
 
-    /// Whoever has the most gives first, so that none gives what it would get back. Each move makes shares more alike, so there is an
-    /// end to them.
+    /// Balances the assignment. The reader with the most partitions gives first, so that none gives what it would get back. Each move
+    /// reduces the imbalance, so this terminates.
     fn level(
         &mut self,
         mut givers: BTreeSet<(usize, usize)>,
@@ -340,7 +340,7 @@ impl Assigning {
         Step::Collect { reader: reader + 1 }
     }
 
-    /// Who reads a class of topics, in their order.
+    /// Returns the readers of a class of topics, in their order.
     fn readers_of(&self, class: usize) -> Vec<usize> {
         let Some(class) = self.classes.get(class) else { return Vec::new() };
         let reads = |&reader: &usize| class.kinds.binary_search(&self.readers[reader].kind).is_ok();
@@ -349,14 +349,14 @@ impl Assigning {
         readers
     }
 
-    /// The reader of a class that has the fewest partitions, and how many. Takes the longer the more kinds of readers the class has.
+    /// Returns the partition count and index of the least loaded reader of a class. The cost grows with the number of kinds in the class.
     fn least(&self, class: usize, left: &mut Allowance) -> Option<(usize, usize)> {
         let kinds = self.classes[class].kinds.iter();
         left.spend(1 + kinds.len() / PIECES_A_STEP);
         kinds.filter_map(|&kind| self.loads[kind].first().copied()).min()
     }
 
-    /// A class of which this reader has something that another one should have, as that one has fewer, and who.
+    /// Returns a class from which `reader` should give a partition to a less loaded reader, and that reader.
     fn surplus(&self, reader: usize, left: &mut Allowance) -> Option<(usize, usize)> {
         let share = &self.shares[reader];
         let (mut fewest, mut found) = (share.count, None);
@@ -379,7 +379,7 @@ impl Assigning {
         loads.insert((share.count, reader));
     }
 
-    /// All readers, by how many partitions they have.
+    /// Returns all readers, ordered by their number of partitions.
     fn givers(&self) -> BTreeSet<(usize, usize)> {
         self.shares.iter().enumerate().map(|(reader, share)| (share.count, reader)).collect()
     }

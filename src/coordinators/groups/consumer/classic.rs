@@ -1,8 +1,8 @@
-//! Members of the classic protocol in a group whose coordinator assigns, as while consumers are restarted one after the other with
-//! `group.protocol=consumer`, or back.
+//! Supports classic protocol members in a group whose coordinator assigns, as during a rolling restart of consumers to or from
+//! `group.protocol=consumer`.
 //!
-//! What such a member says when it joins is taken for a heartbeat that tells all. To another assignment it gets by joining again: the
-//! answers to its heartbeats ask for that, and by then it has given back what it says it no longer has.
+//! Such a member's join is treated as a full heartbeat. It gets a new assignment by rejoining, which the responses to its heartbeats
+//! request. By then it has released the partitions that it no longer reports as owned.
 
 use std::sync::Arc;
 
@@ -24,12 +24,12 @@ use crate::groups::{
     Synced, Topics,
 };
 
-/// Ways of assigning that add to an assignment only what they want to find again, as librdkafka's does: members can do without that.
+/// Assignors whose user data in an assignment is only a hint to themselves, as with librdkafka's. Members can do without it.
 const STICKY: [&str; 2] = ["sticky", "cooperative-sticky"];
 
 impl ConsumerGroup {
-    /// A group whose members have assigned among themselves. They keep what they have; an error where they need more than the names of
-    /// their partitions, or where there is no place for who joins with that instance id.
+    /// Converts a classic group. Its members keep their partitions. Returns an error if their assignments contain more than partition
+    /// names, or if there is no capacity for the member that joins with `instance`.
     pub(in crate::groups) fn of_classic(
         cx: &Context<'_>,
         topics: &dyn Topics,
@@ -50,7 +50,7 @@ impl ConsumerGroup {
         let mut owned: Vec<(Name, Partitions)> = Vec::new();
         for record in members {
             let MemberRecord { id, metadata, assignment, .. } = record;
-            // Others may join who know another one of them.
+            // Keep all protocols, because members that join later may support a different one of them.
             let protocols = membership.protocols_of(&id);
             let read = decode_subscription(&metadata).zip(decode_owned(&metadata));
             let told = decode_assignment(&assignment).filter(|_| is_sticky || !has_user_data(&assignment));
@@ -59,7 +59,7 @@ impl ConsumerGroup {
             };
             let reads = reads.into_iter().map(str::to_owned).collect();
             let mut assigned = identify(told, topics);
-            // Some assignors have given a partition to two members.
+            // Some assignors give a partition to two members.
             assigned.retain(|partition| !group.holders.contains_key(partition));
             owned.push((id.clone(), identify(has, topics)));
             let about = Subscriber {
@@ -75,7 +75,7 @@ impl ConsumerGroup {
             let member = Member { about, epoch, epoch_before: epoch, assigned, target, ..Member::default() };
             group.insert(id, member);
         }
-        // Who keeps what need not move may still read what its leader has taken from it, until it joins without that.
+        // A member that rebalances cooperatively may still read partitions that its leader has revoked, until it rejoins without them.
         for (id, mut kept) in owned {
             kept.retain(|partition| !group.holders.contains_key(partition));
             group.holders.extend(kept.iter().map(|&partition| (partition, id.clone())));
@@ -85,24 +85,24 @@ impl ConsumerGroup {
             }
             group.count(&id);
         }
-        // What they have may be of a generation that was about to end, so it is shared out anew in any case.
+        // The assignments may come from a generation that was about to end, so always reassign.
         group.epoch += i32::from(!group.members.is_empty());
         if group.logged_bytes() > GROUP_BYTES_MAX { Err(GroupError::Full) } else { Ok(group) }
     }
 
-    /// From now on its members are heard of here.
+    /// Starts the sessions of the converted members.
     pub(in crate::groups) fn begin(&mut self, cx: &mut Context<'_>) {
         let ids: Vec<Name> = self.members.keys().cloned().collect();
         ids.iter().for_each(|id| self.hear(cx, id));
         self.forget_log();
     }
 
-    /// Whether no member of the consumer protocol is there. Static ones that have stopped may come back with the other one.
+    /// Returns whether no consumer protocol member is present. Static members that have stopped may return with the classic protocol.
     pub(in crate::groups) fn is_left(&self) -> bool {
         self.members.values().all(|member| member.about.classic.is_some() || member.epoch == AWAY)
     }
 
-    /// Ends the group: its members of the classic protocol go on as this generation, which is at least that number.
+    /// Converts the group back: its classic members continue in the returned generation, whose number is at least `number`.
     pub(in crate::groups) fn hand_over(
         &mut self,
         cx: &mut Context<'_>,
@@ -116,7 +116,7 @@ impl ConsumerGroup {
         let name = protocol.as_deref().unwrap_or_default();
         let members =
             self.members.iter().filter_map(|(id, member)| member.record(id, name, topics)).collect();
-        // They go on speaking of the last epoch that they were told.
+        // The members keep using the last epoch that they were given.
         let epochs = self.members.values().map(|member| member.epoch).chain([self.target_epoch]);
         let number = epochs.fold(number, i32::max);
         let ids: Vec<Name> = self.members.keys().cloned().collect();
@@ -124,7 +124,7 @@ impl ConsumerGroup {
             self.take(cx, id);
             self.since = cx.now.wall;
         }
-        // They join again, as members of that generation.
+        // Waiting members rejoin as members of the new generation.
         self.refuse_all(cx, &GroupError::Rebalancing);
         let generation = Generation {
             protocol_type: Some(PROTOCOL_TYPE.to_owned()),
@@ -140,7 +140,7 @@ impl ConsumerGroup {
         generation
     }
 
-    /// A request to join as the heartbeat that says the same.
+    /// Translates a join request into the equivalent heartbeat.
     pub(in crate::groups) fn translate(
         &self,
         cx: &mut Context<'_>,
@@ -151,7 +151,7 @@ impl ConsumerGroup {
             join;
         let metadata = protocols.first().map(|protocol| &protocol.metadata);
         let told = metadata.and_then(|told| decode_subscription(told).zip(decode_owned(told)));
-        // What a static member knew before it came back does not count.
+        // Ignore the protocols that a static member supported before it returned.
         let before = instance.as_ref().and_then(|instance| self.instances.get(instance));
         let is_common = protocols.iter().any(|protocol| self.is_common(&protocol.name, before));
         let Some((reads, has)) = told.filter(|_| protocol_type == PROTOCOL_TYPE && is_common) else {
@@ -160,7 +160,7 @@ impl ConsumerGroup {
         let reads = reads.into_iter().map(str::to_owned).collect();
         let known = match member.as_str() {
             "" => None,
-            // Whose instance id somebody else has by now does not get it back.
+            // A member whose instance id has been taken over does not get it back.
             id if instance.is_some() => Some(self.find(id, instance.as_deref())?),
             id => self.members.get_key_value(id).map(|(id, _)| id.clone()),
         };
@@ -186,7 +186,7 @@ impl ConsumerGroup {
             rack: None,
             client_id,
             client_host,
-            // It names its topics.
+            // A classic member lists its topics, so it has no pattern that needs a user.
             user: None,
             rebalance_timeout: Some(join.rebalance_timeout),
             topics: Some(reads),
@@ -197,17 +197,17 @@ impl ConsumerGroup {
         })
     }
 
-    /// A member has joined, and is to ask for its assignment in time.
+    /// Starts the timer within which a member that has joined must request its assignment.
     pub(super) fn await_sync(&mut self, cx: &mut Context<'_>, id: &Name) {
         let timeout = self.members[id].about.rebalance_timeout;
         cx.out.timers.set(self.revocation(id), cx.now.mono + timeout);
         if self.is_left() {
-            // It has the place of the last one of the consumer protocol: all join again, and assign among themselves.
+            // This member has replaced the last consumer protocol member, so all rejoin and assign among themselves.
             self.rebalance(cx.now, id, Cause::Changed);
         }
     }
 
-    /// A member wants its assignment.
+    /// Handles a classic member's request for its assignment.
     pub(in crate::groups) fn sync(
         &mut self,
         cx: &mut Context<'_>,
@@ -216,7 +216,7 @@ impl ConsumerGroup {
     ) -> Result<Synced, GroupError> {
         let id = self.find_classic(&sync.from)?;
         let member = &self.members[&id];
-        // Who is to give something back is told what it keeps.
+        // A member that has to release partitions is told which ones it keeps.
         if member.epoch < self.epoch && member.step != Step::Revoking {
             return Err(GroupError::Rebalancing);
         }
@@ -235,7 +235,7 @@ impl ConsumerGroup {
         Ok(synced)
     }
 
-    /// A member lives. It is to join again where that gets it further.
+    /// Handles a classic member's heartbeat. Tells it to rejoin if that brings it closer to its target.
     pub(in crate::groups) fn hear_classic(
         &mut self,
         cx: &mut Context<'_>,
@@ -258,7 +258,7 @@ impl ConsumerGroup {
         Err(GroupError::Rebalancing)
     }
 
-    /// The member of the classic protocol who speaks, if it knows its epoch.
+    /// Looks up the classic member that sent a request and checks its epoch.
     fn find_classic(&self, from: &Caller) -> Result<Name, GroupError> {
         let id = self.find(&from.member, from.instance.as_deref())?;
         match &self.members[&id] {
@@ -268,8 +268,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether all members of the classic protocol know this way of assigning, but for one perhaps. None is used, but one is once they
-    /// are among themselves.
+    /// Returns whether all classic members, except `but_for`, support this assignment protocol. None is used now, but one is needed once
+    /// only classic members remain.
     fn is_common(&self, protocol: &str, but_for: Option<&Name>) -> bool {
         let members = self.members.iter().filter(|(id, _)| Some(*id) != but_for);
         let mut members = members.filter_map(|(_, member)| member.about.classic.as_ref());
@@ -278,14 +278,14 @@ impl ConsumerGroup {
 }
 
 impl ClassicMember {
-    /// What the member is told to be its group's way of assigning.
+    /// Returns the protocol that is reported to the member as its group's.
     pub(in crate::groups) fn protocol(&self) -> &str {
         self.protocols.first().map_or("", |protocol| &protocol.name)
     }
 }
 
 impl Member {
-    /// What it has, for those who know topics by their names.
+    /// Encodes the member's assignment for the classic protocol, which identifies topics by name.
     fn assignment(&self, topics: &dyn Topics) -> Bytes {
         let shares = self.about.topics.iter().filter_map(|topic| {
             let id = topics.find(topic)?.id;
@@ -299,7 +299,7 @@ impl Member {
         encode_assignment(shares.iter().map(|(topic, indexes)| (*topic, indexes.as_slice()))).into()
     }
 
-    /// As a generation of the classic protocol has it; none if it speaks the other one.
+    /// Returns the member's record for a classic generation, or `None` if it uses the consumer protocol.
     fn record(&self, id: &Name, protocol: &str, topics: &dyn Topics) -> Option<MemberRecord> {
         let Subscriber { instance, client_id, client_host, rebalance_timeout, classic, .. } = &self.about;
         let ClassicMember { session_timeout, protocols } = classic.as_ref()?;
@@ -317,7 +317,7 @@ impl Member {
     }
 }
 
-/// Partitions by the ids of their topics, as far as they are there.
+/// Resolves topic names to ids, skipping partitions that do not exist.
 fn identify(shares: Shares, topics: &dyn Topics) -> Partitions {
     let known = shares.into_iter().filter_map(|(topic, indexes)| Some((topics.find(&topic)?, indexes)));
     let partitions = known.flat_map(|(topic, indexes)| {

@@ -1,4 +1,4 @@
-//! A group, as people and tools see it.
+//! Describes consumer protocol groups for users and tools.
 
 use std::collections::BTreeMap;
 
@@ -11,56 +11,56 @@ use crate::groups::{
     GroupDescription, GroupState, GroupSummary, GroupType, MemberDescription, MemberStep, Name,
 };
 
-/// All about a group of the consumer protocol.
+/// A full description of a consumer protocol group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerGroupDescription {
-    /// How it is.
+    /// The group's state.
     pub state: GroupState,
-    /// The epoch of the group,
+    /// The group epoch.
     pub epoch: i32,
-    /// and the one that targets were worked out for.
+    /// The epoch for which the targets were computed.
     pub target_epoch: i32,
-    /// Who works them out.
+    /// The assignor that computes the targets.
     pub assignor: &'static str,
-    /// Its members, by id.
+    /// The members, sorted by id.
     pub members: Vec<ConsumerMemberDescription>,
 }
 
-/// All about a member of such a group.
+/// A full description of a member of a consumer protocol group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerMemberDescription {
-    /// Its id.
+    /// The member's id.
     pub id: Name,
-    /// The id that it keeps over restarts.
+    /// The id that a static member keeps across restarts.
     pub instance: Option<String>,
-    /// Where it runs.
+    /// The member's rack.
     pub rack: Option<String>,
-    /// The epoch that it was told last.
+    /// The last epoch that the member was given.
     pub epoch: i32,
-    /// What the client calls itself.
+    /// The client id.
     pub client_id: String,
-    /// From where it speaks.
+    /// The client's address.
     pub client_host: String,
-    /// The topics that it names.
+    /// The topics that the member subscribes to by name.
     pub topics: Vec<String>,
-    /// And those that it describes.
+    /// The pattern that the member subscribes to.
     pub pattern: Option<String>,
-    /// The protocol that it speaks.
+    /// The protocol that the member uses.
     pub kind: GroupType,
-    /// What it has,
+    /// The current assignment.
     pub assigned: Vec<TopicShare>,
-    /// and what it is to have.
+    /// The target assignment.
     pub target: Vec<TopicShare>,
 }
 
 /// Partitions of one topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicShare {
-    /// The topic,
+    /// The topic's id.
     pub id: TopicId,
-    /// and its name.
+    /// The topic's name.
     pub topic: String,
-    /// Which ones.
+    /// The partition indexes.
     pub partitions: Vec<PartitionIndex>,
 }
 
@@ -87,7 +87,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// In the terms of the classic protocol, where all kinds of groups are described alike.
+    /// Describes the group in the terms of the classic protocol, which is the common format for all kinds of groups.
     pub(in crate::groups) fn describe(&self, now: Mono) -> GroupDescription {
         let names = self.names();
         let last = self.rebalances.back();
@@ -166,7 +166,7 @@ impl ConsumerGroup {
     }
 }
 
-/// By topic. Of topics that are gone there are no names to tell.
+/// Groups partitions by topic. Deleted topics are omitted, because their names are unknown.
 fn shares(partitions: &Partitions, names: &BTreeMap<TopicId, &str>) -> Vec<TopicShare> {
     let mut shares: Vec<TopicShare> = Vec::new();
     for partition in partitions {

@@ -1,4 +1,4 @@
-//! What members say: they come, stay and go.
+//! Handles the heartbeats with which members join, stay in and leave a group.
 
 use std::collections::BTreeMap;
 
@@ -15,11 +15,11 @@ use crate::groups::context::Context;
 use crate::groups::record::TEXT_BYTES_MAX;
 use crate::groups::{Cause, ConsumerHeard, ConsumerHeartbeat, GroupError, Name, Topics};
 
-/// A member joins with this epoch, and goes with one below.
+/// The epoch with which a member joins. A lower epoch means that it leaves.
 pub(super) const JOINS: i32 = 0;
 
 impl ConsumerGroup {
-    /// A member says something. Who has to wait is answered by [`work`](Self::work).
+    /// Handles a heartbeat. One that has to wait gets its response from [`work`](Self::work).
     pub(in crate::groups) fn heartbeat(
         &mut self,
         cx: &mut Context<'_>,
@@ -37,7 +37,7 @@ impl ConsumerGroup {
         Ok(self.answer_or_wait(cx, beat))
     }
 
-    /// A member goes, for good or for a moment.
+    /// Handles a member that leaves, permanently or temporarily.
     fn leave(&mut self, cx: &mut Context<'_>, beat: &ConsumerHeartbeat) -> Result<ConsumerHeard, GroupError> {
         let id = self.find(&beat.member, beat.instance.as_deref())?;
         if beat.epoch == AWAY {
@@ -59,7 +59,7 @@ impl ConsumerGroup {
         })
     }
 
-    /// Takes in what a member says that is there, or comes.
+    /// Applies the heartbeat of a joining or existing member.
     fn stay(
         &mut self,
         cx: &mut Context<'_>,
@@ -94,7 +94,7 @@ impl ConsumerGroup {
         Ok(Beat { waiter, member: id, tells_all, reported, assigned_before })
     }
 
-    /// Which member speaks, and whether it is new.
+    /// Identifies the member that sent a heartbeat and returns whether it is new.
     fn recognize(
         &mut self,
         cx: &mut Context<'_>,
@@ -113,7 +113,7 @@ impl ConsumerGroup {
             if self.members.len() >= cx.settings.members_max {
                 return Err(GroupError::Full);
             }
-            // The id may be that of a member which has no instance id, or had another.
+            // The id may belong to a member with no instance id or a different one.
             self.take(cx, &id);
             if self.members.is_empty() {
                 self.since = cx.now.wall;
@@ -123,7 +123,7 @@ impl ConsumerGroup {
         };
         if known != id {
             let before = &self.members[&known];
-            // Members of the classic protocol do not say that they will be back.
+            // Classic protocol members do not announce that they will return.
             let is_released =
                 before.epoch == AWAY || before.about.classic.is_some() || beat.classic.is_some();
             match joins {
@@ -133,7 +133,7 @@ impl ConsumerGroup {
             }
         }
         if joins {
-            // It has nothing: what it was to give back is free, and what it had it gets again.
+            // A joining member owns nothing: its revoked partitions are free, and its assigned ones are given to it again.
             self.drop_revoked(&id);
             if let Some(member) = self.members.get_mut(&id) {
                 (member.epoch, member.epoch_before, member.step) = (JOINS, JOINS, Step::Stable);
@@ -159,10 +159,10 @@ impl ConsumerGroup {
         self.count(&id);
     }
 
-    /// A static member is back under another id.
+    /// Handles a static member that has returned under a new id.
     fn replace(&mut self, cx: &mut Context<'_>, before: &Name, id: &Name) {
         self.rounds.rename(before, id);
-        // An id that somebody else has is nobody's: that member is gone.
+        // If another member has the new id, that member is considered gone.
         if self.take(cx, id).is_some() {
             self.rebalance(cx.now, id, Cause::Left);
         }
@@ -179,7 +179,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether members are to have all partitions of their topics, once each, and nothing that they do not read.
+    /// Returns whether the targets contain every partition of the subscribed topics exactly once, and give no member a partition that it
+    /// does not subscribe to.
     pub(super) fn covers_targets(&self) -> bool {
         let targets: Partitions =
             self.members.values().flat_map(|member| member.target.iter()).copied().collect();
@@ -203,7 +204,7 @@ impl ConsumerGroup {
     }
 }
 
-/// Whether a request can be one at all.
+/// Validates a heartbeat independently of any group.
 pub(in crate::groups) fn check_heartbeat(beat: &ConsumerHeartbeat) -> Result<(), GroupError> {
     let ConsumerHeartbeat {
         group, member, instance, rack, client_id, client_host, pattern, assignor, ..
@@ -214,13 +215,17 @@ pub(in crate::groups) fn check_heartbeat(beat: &ConsumerHeartbeat) -> Result<(),
         return Err(GroupError::TooLarge);
     }
     let wrong = match beat.epoch {
-        _ if group.is_empty() => "a group has a name",
-        _ if member.is_empty() => "a member has an id",
-        JOINS if beat.rebalance_timeout.is_none() => "who joins has a rebalance timeout",
-        JOINS if beat.topics.is_none() && pattern.is_none() => "who joins reads topics",
-        JOINS if beat.partitions.as_ref().is_some_and(|has| !has.is_empty()) => "who joins has no partitions",
-        AWAY if instance.is_none() => "only who has an instance id goes for a moment",
-        ..AWAY => "no member has such an epoch",
+        _ if group.is_empty() => "the group id must not be empty",
+        _ if member.is_empty() => "the member id must not be empty",
+        JOINS if beat.rebalance_timeout.is_none() => "a joining member must have a rebalance timeout",
+        JOINS if beat.topics.is_none() && pattern.is_none() => {
+            "a joining member must subscribe to topics or a pattern"
+        }
+        JOINS if beat.partitions.as_ref().is_some_and(|has| !has.is_empty()) => {
+            "a joining member must not own partitions"
+        }
+        AWAY if instance.is_none() => "only a member with an instance id can leave temporarily",
+        ..AWAY => "the member epoch is invalid",
         _ => "",
     };
     if !wrong.is_empty() {
@@ -229,11 +234,11 @@ pub(in crate::groups) fn check_heartbeat(beat: &ConsumerHeartbeat) -> Result<(),
     if assignor.as_deref().is_some_and(|assignor| Assignor::of(assignor).is_none()) {
         return Err(GroupError::UnknownAssignor);
     }
-    // Before a group is touched: who cannot join does not change whose it is.
+    // Check this before touching the group, so that a member that cannot join does not change the group's protocol.
     pattern.as_deref().map_or(Ok(None), compile).map(drop)
 }
 
-/// Memory that a member is going to hold by what it says, partitions aside.
+/// Returns the memory that a member will use according to its heartbeat, excluding partitions.
 pub(in crate::groups) fn heartbeat_bytes(beat: &ConsumerHeartbeat) -> usize {
     let mut about = Subscriber::new(beat);
     about.update(beat.clone());
@@ -241,7 +246,7 @@ pub(in crate::groups) fn heartbeat_bytes(beat: &ConsumerHeartbeat) -> usize {
 }
 
 impl Member {
-    /// Whether it speaks of the epoch that it was told last; or of the one before, if it may not have heard of the last.
+    /// Checks that `epoch` is the member's current epoch, or its previous one if it may have missed the last response.
     fn check_epoch(&self, epoch: i32, has: Option<&Partitions>) -> Result<(), GroupError> {
         let has_only_its_own = || has.is_some_and(|has| has.is_subset(&self.assigned));
         if epoch == self.epoch || (epoch < self.epoch && epoch == self.epoch_before && has_only_its_own()) {
@@ -252,7 +257,7 @@ impl Member {
     }
 }
 
-/// What a heartbeat has changed of what is known about a member.
+/// What a heartbeat has changed in a member's metadata.
 #[derive(Clone, Copy, Debug, Default)]
 struct Updated {
     is_any: bool,
@@ -268,7 +273,7 @@ impl Subscriber {
         }
     }
 
-    /// Takes what a member says; where it says nothing, all is as before.
+    /// Applies the fields of a heartbeat. Absent fields stay unchanged.
     fn update(&mut self, beat: ConsumerHeartbeat) -> Updated {
         let ConsumerHeartbeat {
             rack,
@@ -286,7 +291,7 @@ impl Subscriber {
         let pattern = pattern.map(|pattern| Some(pattern).filter(|pattern| !pattern.is_empty()));
         let is_named = set(&mut self.topics, topics) | set(&mut self.pattern, pattern);
         let is_user = set(&mut self.user, Some(user));
-        // Others may know of other topics.
+        // A different user may be authorized to see different topics.
         let is_subscription = is_named || is_user && self.pattern.is_some();
         let is_else = is_user
             | set(&mut self.rack, rack.map(Some))
@@ -299,7 +304,7 @@ impl Subscriber {
     }
 }
 
-/// Whether that is something new.
+/// Sets `field` if there is a value, and returns whether it changed.
 fn set<T: PartialEq>(field: &mut T, value: Option<T>) -> bool {
     match value {
         Some(value) if *field != value => {

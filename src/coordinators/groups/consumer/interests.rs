@@ -1,5 +1,5 @@
-//! What the members of a group read: each way of subscribing once, however many members have it, with the topics that this means, which is
-//! kept as topics come and go.
+//! The subscriptions of a group's members. Each distinct subscription (an "interest") is stored once, however many members have it, with
+//! its matching topics, which are kept up to date as topics are created and deleted.
 
 use core::net::IpAddr;
 use core::ops::Bound;
@@ -14,15 +14,15 @@ use super::pattern::compile_taken;
 use crate::groups::allowance::Allowance;
 use crate::groups::{Name, TopicShape, Topics};
 
-/// Topics that there are.
+/// The existing topics that a subscription matches.
 pub(super) type Reads = BTreeMap<Name, TopicShape>;
 
-/// Names that are asked for at a time.
+/// The number of topic names fetched at a time.
 const NAMES_AT_ONCE: usize = 64;
-/// So many bytes of a pattern make matching it a step longer.
+/// Matching a pattern costs one more step for each this many bytes of it.
 const PATTERN_BYTES_A_STEP: usize = 32;
 
-/// Names one of them in its group.
+/// Identifies an interest within its group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct InterestId(u64);
 
@@ -32,27 +32,27 @@ pub(super) struct Interests {
     known: BTreeMap<InterestId, Interest>,
     ids: BTreeMap<Arc<Subscription>, InterestId>,
     last: InterestId,
-    /// That nobody may have any longer.
+    /// Interests that may have no members left.
     unused: Vec<InterestId>,
-    /// What anybody reads.
+    /// The topics that any interest matches.
     topics: BTreeMap<Name, Topic>,
-    /// Topics that have changed, and the last interest that was looked at for it.
+    /// Changed topics, each with the last interest that has been checked against it.
     changed: VecDeque<(Name, InterestId)>,
-    /// Interests for which not all topics were looked at.
+    /// Interests that have not been checked against all topics yet.
     new: BTreeMap<InterestId, Progress>,
-    /// Whether something else is read than when this was last asked.
+    /// Whether the matched topics have changed since the last `take_difference`.
     differs: bool,
-    /// How many topics all of them read, each for itself.
+    /// The number of matched topics, summed over all interests.
     reads: usize,
-    /// Text of the topics.
+    /// The total length of the topic names.
     name_bytes: usize,
 }
 
-/// Topics by their names, and a pattern of further ones.
+/// A list of topic names and a pattern for further topics.
 #[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Subscription {
     pattern: Option<String>,
-    /// Who means topics by that: only those that he may know of.
+    /// The user of the pattern, which matches only topics that this user may describe.
     user: Option<Name>,
     topics: BTreeSet<String>,
 }
@@ -61,7 +61,7 @@ struct Subscription {
 struct Interest {
     subscription: Arc<Subscription>,
     pattern: Option<Regex>,
-    /// From where the first member speaks that has it: the others may be anywhere.
+    /// The address of the first member with this interest. Other members may have any address.
     address: Option<IpAddr>,
     members: usize,
     reads: Arc<Reads>,
@@ -70,21 +70,21 @@ struct Interest {
 #[derive(Clone, Copy, Debug)]
 struct Topic {
     shape: TopicShape,
-    /// How many interests mean it.
+    /// The number of interests that match the topic.
     interests: usize,
 }
 
-/// How far a look at all topics is.
+/// The progress of checking an interest against all topics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Progress {
-    /// Up to this one of those that are named.
+    /// The named topics have been checked up to this one.
     Named(Option<String>),
-    /// Up to this one of all that a pattern may mean.
+    /// The candidates for the pattern have been checked up to this one.
     Described(Option<String>),
 }
 
 impl Interests {
-    /// A member has this one from now on.
+    /// Registers a member's subscription and returns the id of its interest.
     pub(super) fn take(&mut self, about: &Subscriber) -> InterestId {
         let user = about.user.clone().filter(|_| about.pattern.is_some());
         let (pattern, topics) = (about.pattern.clone(), about.topics.clone());
@@ -94,7 +94,7 @@ impl Interests {
             None => {
                 self.last.0 += 1;
                 let subscription = Arc::new(subscription);
-                // What cannot be compiled was refused, or comes from a log of another version.
+                // A pattern that does not compile was either rejected earlier or comes from another version's log.
                 let pattern = about.pattern.as_deref().and_then(compile_taken);
                 self.ids.insert(subscription.clone(), self.last);
                 self.new.insert(self.last, Progress::Named(None));
@@ -108,7 +108,7 @@ impl Interests {
         id
     }
 
-    /// A member no longer has it.
+    /// Unregisters a member from an interest.
     pub(super) fn leave(&mut self, id: InterestId) {
         let Some(interest) = self.known.get_mut(&id) else { return };
         interest.members -= 1;
@@ -117,7 +117,7 @@ impl Interests {
         }
     }
 
-    /// Forgets what nobody has taken up again.
+    /// Removes the interests that still have no members.
     pub(super) fn forget_unused(&mut self) {
         for id in core::mem::take(&mut self.unused) {
             let Some(interest) = self.known.get(&id).filter(|interest| interest.members == 0) else {
@@ -132,25 +132,25 @@ impl Interests {
         }
     }
 
-    /// A topic has come, gone or grown.
+    /// Handles the creation, deletion or growth of a topic.
     pub(super) fn handle_topic(&mut self, topic: &Name) {
         if !self.known.is_empty() {
             self.changed.push_back((topic.clone(), InterestId::default()));
         }
     }
 
-    /// Any topics may have changed.
+    /// Schedules a full rescan, because any topic may have changed.
     pub(super) fn look_at_all(&mut self) {
         self.changed = self.topics.keys().map(|topic| (topic.clone(), InterestId::default())).collect();
         self.new = self.known.keys().map(|&id| (id, Progress::Named(None))).collect();
     }
 
-    /// Whether it is known what everybody reads.
+    /// Returns whether all subscriptions are resolved.
     pub(super) fn is_known(&self) -> bool {
         self.changed.is_empty() && self.new.is_empty()
     }
 
-    /// Finds out what everybody reads, or goes on with that. Whether it is known now.
+    /// Starts or continues resolving the subscriptions. Returns whether all are resolved.
     pub(super) fn look(&mut self, topics: &dyn Topics, left: &mut Allowance) -> bool {
         while left.is_left() {
             if let Some((topic, last)) = self.changed.front_mut() {
@@ -173,12 +173,12 @@ impl Interests {
         self.is_known()
     }
 
-    /// Whether something else is read than when this was last asked.
+    /// Returns whether the matched topics have changed since the last call.
     pub(super) fn take_difference(&mut self) -> bool {
         core::mem::take(&mut self.differs)
     }
 
-    /// The next topics of a look at all of them; none at its end.
+    /// Checks an interest against the next topics of a full scan. Returns `None` at the end of the scan.
     fn look_on(
         &mut self,
         id: InterestId,
@@ -211,7 +211,7 @@ impl Interests {
         Some(if is_named { Progress::Named(last) } else { Progress::Described(last) })
     }
 
-    /// Whether a topic is there and meant.
+    /// Updates whether an interest matches a topic, which must also exist.
     fn look_at(&mut self, id: InterestId, topic: &str, topics: &dyn Topics, left: &mut Allowance) {
         let Some(interest) = self.known.get_mut(&id) else { return };
         left.spend(1 + interest.subscription.pattern.as_ref().map_or(0, String::len) / PATTERN_BYTES_A_STEP);
@@ -249,27 +249,27 @@ impl Interests {
         }
     }
 
-    /// What a member with this interest reads.
+    /// Returns the topics that an interest matches.
     pub(super) fn reads(&self, id: InterestId) -> Arc<Reads> {
         self.known.get(&id).map(|interest| interest.reads.clone()).unwrap_or_default()
     }
 
-    /// What anybody reads.
+    /// Returns the topics that any interest matches.
     pub(super) fn topics(&self) -> impl Iterator<Item = (&Name, TopicShape)> {
         self.topics.iter().map(|(name, topic)| (name, topic.shape))
     }
 
-    /// What anybody names, whether it is there or not.
+    /// Returns the topics that any interest names, whether or not they exist.
     pub(super) fn named(&self) -> impl Iterator<Item = &String> {
         self.known.values().flat_map(|interest| &interest.subscription.topics)
     }
 
-    /// Whether anybody describes topics instead of naming them.
+    /// Returns whether any interest has a pattern.
     pub(super) fn has_patterns(&self) -> bool {
         self.known.values().any(|interest| interest.pattern.is_some())
     }
 
-    /// Whether anybody reads a topic, also if it was not looked at yet.
+    /// Returns whether any interest matches a topic, even one that has not been checked yet.
     pub(super) fn mean(&self, topic: &str) -> bool {
         let means = |interest: &Interest| {
             interest.subscription.topics.contains(topic)
@@ -278,7 +278,7 @@ impl Interests {
         self.topics.contains_key(topic) || self.known.values().any(means)
     }
 
-    /// Text of the topics, and what their places take; what else it holds in memory.
+    /// Returns the size of the topics' names and entries, and the remaining memory used.
     pub(super) fn bytes(&self) -> (usize, usize) {
         (self.name_bytes + self.topics.len() * 128, self.reads * 64)
     }

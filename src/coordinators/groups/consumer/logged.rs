@@ -1,4 +1,4 @@
-//! What the log knows of a group: records of what has changed, and the group out of them again.
+//! The logged state of a consumer protocol group: writes records for its changes and rebuilds the group from them.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,26 +12,26 @@ use crate::groups::journal::Then;
 use crate::groups::record::{ConsumerRecord, Record};
 use crate::groups::{ClassicMember, Name};
 
-/// What a member says about itself.
+/// The metadata that a member reports about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Subscriber {
-    /// The id that it keeps over restarts.
+    /// The id that a static member keeps across restarts.
     pub(in crate::groups) instance: Option<String>,
     pub(in crate::groups) rack: Option<String>,
     pub(in crate::groups) client_id: String,
     pub(in crate::groups) client_host: String,
-    /// The user that it has logged in as, if it has.
+    /// The authenticated user, if any.
     pub(in crate::groups) user: Option<Name>,
     pub(in crate::groups) topics: BTreeSet<String>,
     pub(in crate::groups) pattern: Option<String>,
-    /// So long it may take to give partitions back.
+    /// The time that the member may take to release partitions.
     pub(in crate::groups) rebalance_timeout: Duration,
     pub(in crate::groups) assignor: Option<String>,
-    /// Of a member of the classic protocol.
+    /// Set for a classic protocol member.
     pub(in crate::groups) classic: Option<ClassicMember>,
 }
 
-/// Where a member stands.
+/// A member's current epoch and assignment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Current {
     pub(in crate::groups) epoch: i32,
@@ -42,10 +42,10 @@ pub struct Current {
     pub(in crate::groups) held_since: HeldSince,
 }
 
-/// What has changed and is not written down.
+/// The changes that have not been logged yet.
 #[derive(Debug, Default)]
 pub(super) struct Unlogged {
-    /// That no generation of the classic protocol goes on. All of the group stands behind that: nothing in front counts.
+    /// The tombstone of the classic protocol generation. The whole group is logged after it, because it invalidates all earlier records.
     generation: bool,
     pub(super) epoch: bool,
     pub(super) target_epoch: bool,
@@ -53,7 +53,7 @@ pub(super) struct Unlogged {
     gone: BTreeSet<Name>,
 }
 
-/// Of a member.
+/// Which of a member's records have to be logged.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Parts {
     pub(super) about: bool,
@@ -66,7 +66,7 @@ impl Unlogged {
         self.members.entry(id.clone()).or_default()
     }
 
-    /// A member that is new under this id.
+    /// Marks all records of a member that is new under this id.
     pub(super) fn all_of(&mut self, id: &Name) {
         self.gone.remove(id);
         *self.member(id) = Parts { about: true, target: true, current: true };
@@ -92,11 +92,11 @@ impl Member {
 }
 
 impl ConsumerGroup {
-    /// Writes down what has changed, all of it or nothing.
+    /// Logs all pending changes atomically.
     pub(super) fn write_down(&mut self, cx: &mut Context<'_>) {
         let Unlogged { generation, epoch, target_epoch, members, gone } = core::mem::take(&mut self.unlogged);
         let mut records = Vec::new();
-        // What members held who are gone is free before others have it.
+        // Log departed members first, so that their partitions are free before others get them.
         records.extend(gone.iter().flat_map(end_of));
         if epoch {
             records.push(ConsumerRecord::Epoch(Some(self.epoch)));
@@ -127,7 +127,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Has all of the group written down with the next change, as for a log that knows it as something else.
+    /// Makes the next change log the whole group, e.g. because the log has it under the other protocol.
     pub(in crate::groups) fn forget_log(&mut self) {
         self.unlogged.generation = true;
         self.unlogged.epoch = true;
@@ -135,7 +135,7 @@ impl ConsumerGroup {
         self.members.keys().for_each(|id| self.unlogged.all_of(id));
     }
 
-    /// The log has not taken this: it is written again, as it is then.
+    /// Handles a failed append of `record`, which will be written again with its then-current value.
     pub(in crate::groups) fn handle_refused(&mut self, record: &ConsumerRecord) {
         let (id, part): (_, fn(&mut Parts) -> &mut bool) = match record {
             ConsumerRecord::Epoch(_) => return self.unlogged.epoch = true,
@@ -151,22 +151,22 @@ impl ConsumerGroup {
         }
     }
 
-    /// All that has to be written for the log to hold nothing of a group without members.
+    /// Returns the tombstones that remove an empty group from the log.
     pub(in crate::groups) fn tombstones(&self) -> impl Iterator<Item = Record> + '_ {
-        // The log may have refused that the last ones are gone.
+        // The tombstones of the last members may have failed to be appended.
         let members = self.unlogged.gone.iter().flat_map(end_of);
         let members = members.map(|record| Record::Consumer { group: self.name.clone(), record });
         members.chain(end_of_group(&self.name))
     }
 }
 
-/// All that has to be written for the log to hold no group of this kind, members aside.
+/// Returns the tombstones of a consumer protocol group, excluding those of its members.
 pub(in crate::groups) fn end_of_group(name: &Name) -> [Record; 2] {
     [ConsumerRecord::TargetEpoch(None), ConsumerRecord::Epoch(None)]
         .map(|record| Record::Consumer { group: name.clone(), record })
 }
 
-/// All that has to be written for the log to hold nothing of a member.
+/// Returns the tombstones of a member.
 fn end_of(id: &Name) -> [ConsumerRecord; 3] {
     [
         ConsumerRecord::Current { member: id.clone(), current: None },
@@ -175,7 +175,7 @@ fn end_of(id: &Name) -> [ConsumerRecord; 3] {
     ]
 }
 
-/// The records of one group that were read so far.
+/// The records of one group that have been read so far.
 #[derive(Debug, Default)]
 pub(in crate::groups) struct ConsumerRecords {
     epoch: Option<i32>,
@@ -189,12 +189,12 @@ struct Logged {
     about: Option<Subscriber>,
     target: Partitions,
     current: Current,
-    /// Of its place in the log.
+    /// The sequence number of the member's latest `Current` record in the log.
     number: u64,
 }
 
 impl ConsumerRecords {
-    /// Whether the log holds a group of this kind.
+    /// Returns whether the log holds no consumer protocol group of this name.
     pub(in crate::groups) fn is_void(&self) -> bool {
         self.epoch.is_none() && self.members.is_empty()
     }
@@ -215,12 +215,12 @@ impl ConsumerRecords {
                 let logged = self.members.entry(member).or_default();
                 (logged.current, logged.number) = (current, self.read);
             }
-            // With the member itself.
+            // These are removed together with the member.
             ConsumerRecord::Target { .. } | ConsumerRecord::Current { .. } => {}
         }
     }
 
-    /// The group that they make up; none if there is no such. Its members have their session timeouts from now on to be heard of.
+    /// Builds the group from its records, or returns `None` if there is none. The members' session timeouts start now.
     pub(in crate::groups) fn restore(
         self,
         name: &Name,
@@ -229,17 +229,17 @@ impl ConsumerRecords {
     ) -> Option<ConsumerGroup> {
         let mut group = ConsumerGroup::new(name.clone(), cx.now.wall, self.epoch?);
         group.own_times = own_times;
-        // A part of the records may have been refused, and its coordinator gone before they were written again.
+        // Some appends may have failed, and the coordinator may have been lost before it wrote them again.
         let epochs = self.members.values().map(|logged| logged.current.epoch).chain([self.target_epoch]);
         group.epoch = epochs.fold(group.epoch, i32::max);
         group.target_epoch = self.target_epoch;
         let mut members: Vec<(Name, Logged)> = self.members.into_iter().collect();
-        // Of two who hold a partition the later one does: the word of the first that it has given it back was not written down.
+        // If two members hold a partition, the later record wins: the earlier member's release was not logged.
         members.sort_by_key(|(_, logged)| core::cmp::Reverse(logged.number));
         for (id, Logged { about, target, current, .. }) in members {
             let Some(about) = about else { continue };
             if about.instance.as_ref().is_some_and(|instance| group.instances.contains_key(instance)) {
-                // Somebody else has its instance id since: that it is gone was not written down.
+                // Another member has taken over the instance id, and this member's removal was not logged.
                 group.unlogged.gone(&id);
                 continue;
             }
@@ -262,7 +262,7 @@ impl ConsumerRecords {
                 revoking,
                 held_since,
                 target: Arc::new(target),
-                // From now on it has its session timeout to be heard of.
+                // The member's session timeout starts now.
                 ..Member::default()
             };
             member.note_held();
@@ -273,7 +273,7 @@ impl ConsumerRecords {
                 cx.out.timers.set(group.revocation(&id), cx.now.mono + timeout);
             }
         }
-        // Whoever has more or less than it is to have was told so after the log had refused another target: all are worked out anew.
+        // A member whose assignment differs from its target got it after the append of a newer target had failed, so recompute all targets.
         let target_epoch = group.target_epoch;
         let is_astray = |member: &Member| {
             member.epoch > target_epoch || member.is_at(target_epoch) && member.assigned != *member.target

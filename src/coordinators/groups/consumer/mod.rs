@@ -1,17 +1,16 @@
-//! Groups whose members are told by their coordinator what to read (KIP-848): Kafka's consumer protocol, of which all is said in
-//! heartbeats.
+//! Groups of Kafka's consumer protocol (KIP-848), in which the coordinator assigns partitions and all communication happens in heartbeats.
 //!
-//! Whatever changes who reads or what there is to be read raises the group's epoch; the next heartbeat has a target worked out for
-//! it, in pieces, and is answered then. All that come meanwhile share the next round. Every member goes there by itself: it gives back
-//! first what others are to have, and gets what nobody holds any more. So no partition has two readers, and whoever keeps what it has
-//! reads on.
+//! Any change to the members or their subscribed partitions raises the group epoch. The next heartbeat starts an incremental computation of
+//! the target assignment and gets its response when that is done. All heartbeats that arrive meanwhile share the next round. Each member
+//! reconciles independently: it first releases the partitions that others should get, and then receives those that no member holds any
+//! more. So no partition has two consumers, and a member that keeps its partitions is not interrupted.
 //!
-//! Memory runs ahead of the log: a member is answered when all that its answer rests on is durable. What the log has refused is
-//! written again with the next heartbeat.
+//! The in-memory state runs ahead of the log: a member gets its response once everything that the response depends on is durable. Records
+//! whose append failed are written again on the next heartbeat.
 //!
-//! Reading order: this file (the tables), `heartbeat` (what members say), `rounds` (when targets are worked out), `reconciliation` (from
-//! what a member has to what it is to have), `interests` (what members read), `pattern`, `assignor` (who is to have what), `classic`
-//! (members of the other protocol), `logged` (what stands in the log), `describe`.
+//! Reading order: this file (the tables), `heartbeat` (members' requests), `rounds` (when targets are computed), `reconciliation` (from a
+//! member's current to its target assignment), `interests` (subscriptions), `pattern`, `assignor` (the assignment algorithms), `classic`
+//! (classic protocol members), `logged` (the logged state), `describe`.
 
 mod assignor;
 mod classic;
@@ -42,58 +41,58 @@ pub(super) use self::heartbeat::{check_heartbeat, heartbeat_bytes};
 pub(super) use self::logged::{ConsumerRecords, Current, Subscriber, end_of_group};
 pub(super) use self::rounds::{Heard, Next, Waiter};
 
-/// Partitions of any topics.
+/// A set of partitions of any topics.
 pub(super) type Partitions = BTreeSet<PartitionId>;
 
-/// From which of its epochs on a member has held each partition without a break (KIP-1251).
+/// For each partition, the member epoch since which the member has held it continuously (KIP-1251).
 pub(super) type HeldSince = BTreeMap<PartitionId, i32>;
 
-/// Rebalances that a group remembers, for people.
+/// The number of recent rebalances that a group remembers for diagnostics.
 const REBALANCES_MAX: usize = 10;
-/// What any member costs in memory: its places in the group's tables, its timers, its id.
+/// The fixed memory cost of a member: its entries in the group's tables, its timers and its id.
 const MEMBER_BYTES: usize = 1024;
-/// What a partition costs that a member has or is to have.
+/// The memory cost of a partition in a member's current or target assignment.
 const PARTITION_BYTES: usize = 160;
-/// The same in the log, at most: an index, an epoch, and a topic of its own.
+/// The maximum logged size of such a partition: an index, an epoch and a topic entry of its own.
 const PARTITION_LOGGED_BYTES: usize = 32;
 
-/// A group. Lives as long as its coordinator, or until members of the classic protocol take its name.
+/// A consumer protocol group. It lives as long as its coordinator, or until classic protocol members take over its name.
 #[derive(Debug)]
 pub(super) struct ConsumerGroup {
     name: Name,
-    /// Rises with everything that asks for another assignment.
+    /// Incremented by every change that requires a new assignment.
     epoch: i32,
-    /// The one that the members' targets were worked out for.
+    /// The epoch for which the members' targets were computed.
     target_epoch: i32,
     since: TimestampMs,
     members: BTreeMap<Name, Member>,
-    /// Static members by the ids that they keep.
+    /// The static members, by instance id.
     instances: BTreeMap<String, Name>,
-    /// Who holds a partition: whoever has it, and has not said yet that it has given it back.
+    /// The holder of each partition: the member that was given it and has not yet confirmed its release.
     holders: BTreeMap<PartitionId, Name>,
-    /// What members read.
+    /// The members' subscriptions.
     interests: Interests,
-    /// Who waits for targets, and how far these are.
+    /// The heartbeats that wait for targets, and the progress of the computation.
     rounds: Rounds,
-    /// As they were with the last heartbeat.
+    /// The group's timing overrides as of the last heartbeat.
     own_times: OwnTimes,
     rebalances: VecDeque<Rebalance>,
     unlogged: logged::Unlogged,
-    /// What all members hold in memory, partitions aside.
+    /// The memory used by all members, excluding partitions.
     members_bytes: usize,
-    /// Partitions that members have or are to have.
+    /// The number of partitions in the members' current and target assignments.
     partitions: usize,
 }
 
-/// How far a member is on its way to its target.
+/// A member's progress towards its target assignment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Step {
-    /// It is there, or has not set out.
+    /// The member has reached its target or has not started reconciling.
     #[default]
     Stable,
-    /// It has to give something back first.
+    /// The member has to release partitions first.
     Revoking,
-    /// Others have not given back what it is to have.
+    /// Other members have not yet released partitions of this member's target.
     Waiting,
 }
 
@@ -101,29 +100,29 @@ pub(super) enum Step {
 struct Member {
     about: Subscriber,
     interest: InterestId,
-    /// What it was told last; [`AWAY`] for a static member that will come back.
+    /// The last epoch that the member was given; [`AWAY`] for a static member that will return.
     epoch: i32,
-    /// The one before, in case it did not hear.
+    /// The previous epoch, in case the member missed the response.
     epoch_before: i32,
     step: Step,
     assigned: Partitions,
-    /// To be given back.
+    /// The partitions that the member has to release.
     revoking: Partitions,
-    /// Since when it holds what stands in either.
+    /// The epoch since which the member has held each partition in `assigned` or `revoking`.
     held_since: HeldSince,
     target: Arc<Partitions>,
-    /// Memory and partitions that were counted for it.
+    /// The memory and number of partitions currently accounted to the member.
     counted: (usize, usize),
     heard: Mono,
-    /// After so much silence since then it counts as gone.
+    /// The member is removed if it sends no heartbeat for this long after `heard`.
     session_timeout: Duration,
 }
 
-/// The epoch of a static member that has gone and will be back.
+/// The epoch of a static member that has left and will return.
 const AWAY: i32 = -2;
 
 impl ConsumerGroup {
-    /// A group without members. Its epochs begin behind those that members of before may remember.
+    /// Creates an empty group. Its epochs continue after `epoch`, above those that previous members may remember.
     pub(super) fn new(name: Name, now: TimestampMs, epoch: i32) -> Self {
         Self {
             name,
@@ -147,41 +146,41 @@ impl ConsumerGroup {
         self.members.is_empty()
     }
 
-    /// Memory that a member holds, partitions aside; nothing if there is no such.
+    /// Returns the memory used by a member, excluding partitions, or 0 if there is no such member.
     pub(super) fn bytes_of(&self, member: &str) -> usize {
         self.members.get(member).map_or(0, |known| member_bytes(&self.name, member, &known.about))
     }
 
-    /// Since when it has been without members, or has had some.
+    /// Returns when the group last became empty or non-empty.
     pub(super) fn since(&self) -> TimestampMs {
         self.since
     }
 
-    /// Memory that it holds.
+    /// Returns the memory used by the group.
     pub(super) fn bytes(&self) -> usize {
         let (topics, reads) = self.interests.bytes();
         self.name.len() + topics + reads + self.members_bytes + self.partitions * PARTITION_BYTES
     }
 
-    /// What one batch needs to hold all of it, at most.
+    /// Returns an upper bound on the size of a batch that holds the whole group.
     pub(super) fn logged_bytes(&self) -> usize {
         let (topics, _) = self.interests.bytes();
         self.name.len() + topics + self.members_bytes + self.partitions * PARTITION_LOGGED_BYTES
     }
 
-    /// The topics that members read; none while it is not known which ones their patterns mean.
+    /// Returns the subscribed topics, or `None` while the members' patterns are unresolved.
     pub(super) fn topics(&self) -> Option<BTreeSet<&str>> {
         let topics = self.interests.topics().map(|(topic, _)| &**topic);
         let is_told = self.interests.is_known() || !self.interests.has_patterns();
         is_told.then(|| topics.chain(self.interests.named().map(String::as_str)).collect())
     }
 
-    /// Whether members read a topic, or will once it was looked at.
+    /// Returns whether any member subscribes to a topic, or will once the topic has been examined.
     pub(super) fn reads(&self, topic: &str) -> bool {
         self.interests.mean(topic)
     }
 
-    /// Whether `from` may speak of offsets: members in their present epoch, and anybody where there are no members.
+    /// Checks that `from` may access offsets. Members must be in their current epoch; an empty group allows any client.
     pub(super) fn check_caller(&self, from: &Caller) -> Result<(), GroupError> {
         if from.generation < 0 && self.members.is_empty() {
             return Ok(());
@@ -195,8 +194,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether `from` may commit offsets of these partitions, none for one that is not there. A member that has not heard of its present
-    /// epoch may do so for what it has held since the one that it knows: nobody else has committed there meanwhile.
+    /// Checks that `from` may commit offsets for these partitions; `None` is a partition that does not exist. A member with a stale epoch
+    /// may commit for partitions that it has held since that epoch, because no other member has committed for them meanwhile.
     pub(super) fn check_commit(
         &self,
         from: &Caller,
@@ -214,7 +213,7 @@ impl ConsumerGroup {
         if partitions.all(|partition| partition.is_some_and(has_held)) { Ok(()) } else { checked }
     }
 
-    /// An operator removes members: a result for each.
+    /// Removes members at an operator's request and returns a result for each.
     pub(super) fn remove_members(
         &mut self,
         cx: &mut Context<'_>,
@@ -235,14 +234,15 @@ impl ConsumerGroup {
         results
     }
 
-    /// Nothing was heard of a member for its session timeout.
+    /// Removes a member whose session has timed out.
     pub(super) fn expire_session(&mut self, cx: &mut Context<'_>, id: &Name) {
         tracing::info!(group = %self.name, member = %id, "session is over");
         self.remove(cx, id, Cause::Silent);
         self.write_down(cx);
     }
 
-    /// A member has not given back in time what others are to have; or, in the classic protocol, not done what it was asked for.
+    /// Removes a member that has not released its revoked partitions in time or, in the classic protocol, has not rejoined or synced in
+    /// time.
     pub(super) fn expire_revocation(&mut self, cx: &mut Context<'_>, id: &Name) {
         let is_late = |member: &Member| member.step == Step::Revoking || member.about.classic.is_some();
         if self.members.get(id).is_some_and(is_late) {
@@ -252,7 +252,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// The member of that id, if nobody has taken over its instance id.
+    /// Looks up a member by id. Fails if another member has taken over its instance id.
     fn find(&self, member: &str, instance: Option<&str>) -> Result<Name, GroupError> {
         if let Some(instance) = instance {
             let current = self.instances.get(instance).ok_or(GroupError::UnknownMember)?;
@@ -263,7 +263,7 @@ impl ConsumerGroup {
         self.members.get_key_value(member).map(|(id, _)| id.clone()).ok_or(GroupError::UnknownMember)
     }
 
-    /// A member is gone: what it held is free, and the others are to share it.
+    /// Removes a member and starts a rebalance to reassign its partitions.
     fn remove(&mut self, cx: &mut Context<'_>, id: &Name, cause: Cause) {
         if self.take(cx, id).is_some() {
             self.rebalance(cx.now, id, cause);
@@ -274,7 +274,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Takes a member out of all tables.
+    /// Removes a member from all tables.
     fn take(&mut self, cx: &mut Context<'_>, id: &Name) -> Option<Member> {
         let member = self.members.remove(id)?;
         cx.out.timers.clear(self.session(id));
@@ -290,7 +290,7 @@ impl ConsumerGroup {
         Some(member)
     }
 
-    /// What a member held is free.
+    /// Releases the partitions that a member holds.
     fn release(&mut self, id: &Name, member: &Member) {
         for partition in member.assigned.iter().chain(&member.revoking) {
             if self.holders.get(partition) == Some(id) {
@@ -299,7 +299,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Something asks for another assignment.
+    /// Raises the group epoch, because a new assignment is needed.
     fn rebalance(&mut self, now: Now, by: &Name, cause: Cause) {
         self.epoch += 1;
         self.unlogged.epoch = true;
@@ -315,7 +315,7 @@ impl ConsumerGroup {
         let session = self.session(id);
         let (_, session_timeout) = cx.settings.consumer_times(self.own_times);
         if let Some(member) = self.members.get_mut(id) {
-            // Members of the classic protocol decide on their own.
+            // Classic protocol members choose their own session timeout.
             let own = member.about.classic.as_ref().map(|classic| classic.session_timeout);
             (member.heard, member.session_timeout) = (cx.now.mono, own.unwrap_or(session_timeout));
             cx.out.timers.set(session, member.heard + member.session_timeout);
@@ -330,7 +330,7 @@ impl ConsumerGroup {
         Timer::Revocation { group: self.name.clone(), member: member.clone() }
     }
 
-    /// Counts what a member holds anew.
+    /// Recomputes the memory and partitions accounted to a member.
     fn count(&mut self, id: &Name) {
         let Some(member) = self.members.get_mut(id) else { return };
         let before = member.counted;
@@ -341,13 +341,13 @@ impl ConsumerGroup {
     }
 }
 
-/// What a member holds in memory, partitions aside. Each of its three records names it and its group.
+/// Returns the memory used by a member, excluding partitions. Each of its three records contains its id and the group name.
 fn member_bytes(group: &str, id: &str, about: &Subscriber) -> usize {
     MEMBER_BYTES + 3 * (group.len() + id.len()) + about.bytes()
 }
 
 impl Subscriber {
-    /// Memory that it holds; the subscription has the names, too.
+    /// Returns the memory used by the subscriber. The subscription holds the names a second time.
     fn bytes(&self) -> usize {
         let Self { instance, rack, client_id, client_host, user, topics, pattern, assignor, classic, .. } =
             self;
@@ -362,5 +362,5 @@ impl Subscriber {
     }
 }
 
-/// What any member may take to give partitions back, if it does not say.
+/// The default time that a member may take to release partitions.
 const REBALANCE_TIMEOUT_DEFAULT: Duration = Duration::from_secs(300);

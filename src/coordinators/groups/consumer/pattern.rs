@@ -1,4 +1,4 @@
-//! Patterns of topics, which describe whole names in the syntax of RE2.
+//! Topic patterns, which match whole names and use RE2 syntax.
 
 use core::fmt::Write as _;
 
@@ -6,21 +6,22 @@ use regex_lite::{Regex, RegexBuilder};
 
 use crate::groups::GroupError;
 
-/// The largest program that a pattern may become, in bytes: a list of some hundred names.
+/// The maximum size of a compiled pattern in bytes: enough for a list of a few hundred names.
 const PROGRAM_BYTES_MAX: usize = 256 * 1024;
-/// Programs up to this size match the longest name within 3 ms, whatever they are.
+/// Any compiled pattern up to this size matches the longest name within 3 ms.
 const ANY_PROGRAM_BYTES_MAX: usize = 32 * 1024;
-/// Each repetition in a larger one may take 10 µs more for such a name.
+/// The maximum number of repetitions in a larger pattern. Each may add 10 µs for the longest name.
 const REPETITIONS_MAX: usize = 300;
 
-/// A pattern for whole names; none of an empty one, which describes no topic.
+/// Compiles a pattern that matches whole names. Returns `None` for an empty pattern, which matches no topic.
 pub(super) fn compile(pattern: &str) -> Result<Option<Regex>, GroupError> {
     let unquoted = unquote(pattern);
     let is_list = repetitions(&unquoted).is_some_and(|repetitions| repetitions <= REPETITIONS_MAX);
     compile_within(&unquoted, if is_list { PROGRAM_BYTES_MAX } else { ANY_PROGRAM_BYTES_MAX })
 }
 
-/// The same for one that was taken already. Earlier versions took intricate ones of any size, and their members read on.
+/// Compiles a pattern that was already accepted. Earlier versions accepted complex patterns of any size, and their members must keep
+/// working.
 pub(super) fn compile_taken(pattern: &str) -> Option<Regex> {
     compile_within(&unquote(pattern), PROGRAM_BYTES_MAX).ok().flatten()
 }
@@ -30,17 +31,17 @@ fn compile_within(unquoted: &str, bytes_max: usize) -> Result<Option<Regex>, Gro
         return Ok(None);
     }
     let build = |pattern: &str| RegexBuilder::new(pattern).size_limit(bytes_max).build();
-    // By itself first: what closes a parenthesis that it has not opened is none.
+    // Compile the pattern alone first, to reject one that closes a parenthesis it has not opened.
     let whole = build(unquoted).and_then(|_| build(&format!("^(?:{unquoted})$")));
     whole.map(Some).map_err(|_| GroupError::InvalidPattern)
 }
 
-/// How many parts of a pattern may be there more or less often, at most; none if a part is there a counted number of times.
+/// Returns an upper bound on the number of repetition operators in a pattern, or `None` if it has a counted repetition.
 fn repetitions(pattern: &str) -> Option<usize> {
     let (mut count, mut before) = (0, None);
     for character in pattern.chars() {
         match (before, character) {
-            // What is escaped stands for itself, and `(?` begins a group.
+            // An escaped character is a literal, and `(?` begins a group.
             (Some('\\'), _) => {
                 before = None;
                 continue;
@@ -55,7 +56,7 @@ fn repetitions(pattern: &str) -> Option<usize> {
     Some(count)
 }
 
-/// RE2 takes what stands between `\Q` and `\E` as it is.
+/// Escapes the text between `\Q` and `\E`, which RE2 treats as a literal.
 fn unquote(pattern: &str) -> String {
     let mut parts = pattern.split("\\Q");
     let mut unquoted = parts.next().unwrap_or_default().to_owned();

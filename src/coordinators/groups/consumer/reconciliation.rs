@@ -1,4 +1,5 @@
-//! From what a member has to what it is to have: first it gives back what others are to have, then it gets what nobody holds.
+//! Moves a member from its current to its target assignment: it first releases the partitions that others should get, then receives those
+//! that no member holds.
 
 use std::collections::BTreeMap;
 
@@ -10,32 +11,32 @@ use crate::groups::Name;
 use crate::groups::context::Context;
 
 impl ConsumerGroup {
-    /// The assignor that most members ask for.
+    /// Returns the assignor that most members request.
     pub(super) fn assignor(&self) -> Assignor {
         let mut votes: BTreeMap<Assignor, usize> = BTreeMap::new();
         let wanted =
             self.members.values().filter_map(|member| Assignor::of(member.about.assignor.as_deref()?));
         wanted.for_each(|assignor| *votes.entry(assignor).or_default() += 1);
-        // Of equals the first.
+        // On a tie, the first assignor wins.
         let most = votes.into_iter().rev().max_by_key(|&(_, votes)| votes);
         most.map(|(assignor, _)| assignor).unwrap_or_default()
     }
 
-    /// Lets a member go on towards its target. `reported` is what it says it has, if it says so.
+    /// Advances a member towards its target. `reported` has the partitions that it reports as owned, if it does.
     pub(super) fn reconcile(&mut self, cx: &mut Context<'_>, id: &Name, reported: Option<&Partitions>) {
         let Some(member) = self.members.get_mut(id) else { return };
         let has_any = |partitions: &Partitions| reported.is_none_or(|has| !has.is_disjoint(partitions));
         let epoch = match member.step {
             Step::Stable if member.epoch == self.target_epoch => return,
             Step::Revoking if has_any(&member.revoking) => return,
-            // It has given back what it was to: that takes it an epoch further.
+            // The member has released its revoked partitions, which advances it by one epoch.
             Step::Revoking => (member.epoch + 1).min(self.target_epoch),
             Step::Stable | Step::Waiting => member.epoch,
         };
         let before = member.current();
         for partition in core::mem::take(&mut member.revoking) {
             self.holders.remove(&partition);
-            // It may get that again, and then has it anew.
+            // The member may get the partition again, but then holds it from the new epoch.
             member.held_since.remove(&partition);
         }
         let kept: Partitions = member.assigned.intersection(&member.target).copied().collect();
@@ -73,7 +74,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// The last rebalance is over when everybody is where it is to be.
+    /// Marks the last rebalance as complete once all members have reached their targets.
     fn note_arrival(&mut self, cx: &Context<'_>) {
         let Some(last) = self.rebalances.back_mut().filter(|last| last.ended.is_none()) else { return };
         let target_epoch = self.target_epoch;
@@ -84,14 +85,14 @@ impl ConsumerGroup {
 }
 
 impl Member {
-    /// It is told of an epoch.
+    /// Moves the member to `epoch`.
     fn enter(&mut self, epoch: i32) {
         if self.epoch != epoch {
             (self.epoch_before, self.epoch) = (self.epoch, epoch);
         }
     }
 
-    /// What it holds now and did not before it has held since its present epoch.
+    /// Updates `held_since`: newly held partitions are held since the current epoch.
     pub(super) fn note_held(&mut self) {
         let Self { epoch, assigned, revoking, held_since, .. } = self;
         held_since.retain(|partition, _| assigned.contains(partition) || revoking.contains(partition));

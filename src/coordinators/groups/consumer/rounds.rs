@@ -1,5 +1,5 @@
-//! Heartbeats that wait until it is known what everybody is to have. That is worked out in pieces, in rounds: all who come during one share
-//! the next.
+//! Holds heartbeats until the target assignment is known. It is computed incrementally, in rounds: all heartbeats that arrive during one
+//! round share the next.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
@@ -17,57 +17,57 @@ use crate::groups::journal::{Refusals, Then};
 use crate::groups::topic_log::TopicLog;
 use crate::groups::{Answer, Cause, ConsumerHeard, GroupError, Joined, Name, Ticket, Topics};
 
-/// Steps that it takes to answer a heartbeat, beside those for its partitions.
+/// The cost, in steps, of responding to a heartbeat, excluding its partitions.
 const ANSWER_STEPS: usize = 10;
-/// So many times as long as a round took the next one waits for further members,
+/// The next round waits for further members for this multiple of the previous round's duration.
 const REST_FACTOR: u32 = 3;
-/// but not longer than this.
+/// The maximum wait between two rounds.
 const REST_MAX: Duration = Duration::from_secs(1);
 
-/// Who is told what a member is to read.
+/// The request that waits for a member's assignment.
 #[derive(Debug)]
 pub(in crate::groups) enum Waiter {
-    /// The member itself.
+    /// A consumer protocol heartbeat.
     Heartbeat(Ticket),
-    /// One of the classic protocol, which joins with that way of assigning.
+    /// The join of a classic protocol member, with its assignment protocol.
     Join(Ticket, Option<String>),
 }
 
-/// What became of a heartbeat.
+/// A waiting request and the result of its heartbeat.
 pub(in crate::groups) type Heard = (Waiter, Result<ConsumerHeard, GroupError>);
 
-/// When a group goes on.
+/// When a group's work continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::groups) enum Next {
     AtOnce,
     At(Mono),
-    /// With the next heartbeat.
+    /// On the next heartbeat.
     WhenHeard,
 }
 
-/// A heartbeat, as far as its answer depends on it.
+/// The parts of a heartbeat that its response depends on.
 #[derive(Debug)]
 pub(super) struct Beat {
     pub(super) waiter: Waiter,
     pub(super) member: Name,
-    /// The member is told its assignment in any case.
+    /// The response includes the assignment even if it is unchanged.
     pub(super) tells_all: bool,
-    /// What it says it has, if it says so.
+    /// The partitions that the member reports as owned, if it does.
     pub(super) reported: Option<Partitions>,
     pub(super) assigned_before: Partitions,
 }
 
-/// The rounds of one group.
+/// The assignment rounds of one group.
 #[derive(Debug, Default)]
 pub(super) struct Rounds {
-    /// For the next one.
+    /// The heartbeats that wait for the next round.
     waiting: Vec<Beat>,
     present: Option<Round>,
-    /// Of rounds that are over: to be answered.
+    /// The heartbeats of completed rounds, ready for their responses.
     ready: VecDeque<Beat>,
-    /// How many changes of topics were heard of.
+    /// The number of topic changes seen so far.
     changes: Option<u64>,
-    /// It was known once what everybody reads.
+    /// The subscriptions have been fully resolved at least once.
     has_looked: bool,
     /// No round begins before this.
     rests_until: Mono,
@@ -76,7 +76,7 @@ pub(super) struct Rounds {
 #[derive(Debug)]
 struct Round {
     assigning: Assigning,
-    /// The group's epoch when it began.
+    /// The group's epoch when the round began.
     epoch: i32,
     began: Mono,
     waiting: Vec<Beat>,
@@ -87,7 +87,7 @@ impl Rounds {
         self.present.is_some() || !self.waiting.is_empty() || !self.ready.is_empty()
     }
 
-    /// A static member is back under another id.
+    /// Renames a static member that has returned under a new id.
     pub(super) fn rename(&mut self, before: &Name, id: &Name) {
         if let Some(round) = &mut self.present {
             round.assigning.rename(before, id);
@@ -96,12 +96,12 @@ impl Rounds {
 }
 
 impl ConsumerGroup {
-    /// Whether a heartbeat has to wait: it is not known yet what everybody is to have.
+    /// Returns whether any heartbeat is waiting for the target assignment.
     pub(in crate::groups) fn has_work(&self) -> bool {
         self.rounds.is_anybody_waiting()
     }
 
-    /// A heartbeat was taken in: answers it if nothing has changed, or else keeps it.
+    /// Returns the result of an applied heartbeat if nothing has changed, and otherwise queues it.
     pub(super) fn answer_or_wait(&mut self, cx: &mut Context<'_>, beat: Beat) -> Option<Heard> {
         self.hear_of_topics(cx.topic_log);
         let is_known = self.rounds.has_looked && self.interests.is_known() && self.epoch == self.target_epoch;
@@ -112,7 +112,7 @@ impl ConsumerGroup {
         None
     }
 
-    /// Goes on with what heartbeats wait for.
+    /// Continues the work that heartbeats are waiting for.
     pub(in crate::groups) fn work(
         &mut self,
         cx: &mut Context<'_>,
@@ -149,7 +149,7 @@ impl ConsumerGroup {
         if self.has_work() { Next::AtOnce } else { Next::WhenHeard }
     }
 
-    /// Nobody is answered here any longer.
+    /// Fails all waiting heartbeats with `error`.
     pub(in crate::groups) fn refuse_all(&mut self, cx: &mut Context<'_>, error: &GroupError) {
         let Rounds { waiting, present, ready, .. } = &mut self.rounds;
         let present = present.take().into_iter().flat_map(|round| round.waiting);
@@ -162,7 +162,7 @@ impl ConsumerGroup {
     fn hear_of_topics(&mut self, log: &TopicLog) {
         match self.rounds.changes.map(|heard_of| log.since(heard_of)) {
             Some(Some(names)) => names.for_each(|name| self.interests.handle_topic(name)),
-            // A look that is under way ends first: many changes in a row would hold everybody up.
+            // Let a scan in progress finish first, or a series of changes would stall all members.
             Some(None) if !self.interests.is_known() => return,
             Some(None) => self.interests.look_at_all(),
             None => {}
@@ -170,12 +170,12 @@ impl ConsumerGroup {
         self.rounds.changes = Some(log.count());
     }
 
-    /// It is known what everybody reads. If that is something else than before, targets are worked out anew.
+    /// Called once the subscriptions are resolved. If the matched topics have changed, the targets are recomputed.
     fn note_difference(&mut self, cx: &Context<'_>) {
         let differs = self.interests.take_difference();
         let is_first = !core::mem::replace(&mut self.rounds.has_looked, true);
         if self.epoch == self.target_epoch
-            // A group that comes from a log does not know how topics were: the targets do.
+            // A group loaded from the log does not know the previous topics, so compare with the targets instead.
             && if is_first { !self.covers_targets() } else { differs }
             && let Some(first) = self.rounds.waiting.first()
         {
@@ -204,7 +204,8 @@ impl ConsumerGroup {
         });
     }
 
-    /// All is worked out. Who has come or changed since then has raised the epoch, and has a part in the next round.
+    /// Applies the result of a round. Members that have joined or changed since it began have raised the epoch and take part in the next
+    /// round.
     fn end_round(&mut self, cx: &Context<'_>, shares: Vec<(Name, Arc<Partitions>)>) {
         let Some(round) = self.rounds.present.take() else { return };
         for (id, share) in shares {
@@ -221,7 +222,7 @@ impl ConsumerGroup {
         self.rounds.rests_until = cx.now.mono + (took * REST_FACTOR).min(REST_MAX);
     }
 
-    /// Lets a member go on towards its target, and says what it is told.
+    /// Advances a member towards its target and returns its response.
     fn conclude(&mut self, cx: &mut Context<'_>, beat: Beat) -> Heard {
         let Beat { waiter, member: id, tells_all, reported, assigned_before } = beat;
         if self.members.get(&id).is_none_or(|member| member.epoch == AWAY) {
@@ -247,7 +248,7 @@ impl ConsumerGroup {
 }
 
 impl Waiter {
-    /// What follows when all is durable that this rests on.
+    /// Returns the action that responds once all the state that the response depends on is durable.
     pub(in crate::groups) fn then(self, heard: ConsumerHeard, refusals: Refusals) -> Then {
         match self {
             Self::Heartbeat(ticket) => Then::Heard(ticket, heard, refusals),
@@ -256,7 +257,7 @@ impl Waiter {
                     generation: heard.epoch,
                     protocol_type: Some(PROTOCOL_TYPE.to_owned()),
                     protocol,
-                    // None of them assigns.
+                    // No member is the leader, because the coordinator assigns.
                     leader: Name::default(),
                     member: heard.member,
                     skip_assignment: false,

@@ -1,7 +1,7 @@
-//! Partitions that nobody would read because the leader does not see that they came.
+//! Detects new partitions that would stay unassigned because the leader does not notice them.
 //!
-//! In the classic protocol the leader watches the topics, and joins again when they have grown. A static member that comes back leads on
-//! without assigning: it takes the partitions that it finds then for assigned, or is not told that it leads.
+//! In the classic protocol the leader watches the topics and rejoins when they gain partitions. A static member that restarts remains the
+//! leader without assigning: it either assumes that the partitions it then finds are assigned, or is not told that it is the leader.
 
 use core::ops::Range;
 use std::collections::BTreeSet;
@@ -14,7 +14,7 @@ use super::{Membership, Phase};
 use crate::groups::Topics;
 use crate::groups::context::Context;
 
-/// What each member is assigned.
+/// The assignment of each member.
 struct Assigned(Vec<Shares>);
 
 impl Assigned {
@@ -26,7 +26,7 @@ impl Assigned {
 }
 
 impl Membership {
-    /// Whether some partition of the topics that are read is assigned to nobody, as far as members say what they read.
+    /// Returns whether any partition of the subscribed topics is unassigned, as far as the subscriptions are known.
     pub(super) fn lacks_reader(&self, topics: &dyn Topics) -> bool {
         let partitions = |name| 0..topics.find(name).map_or(0, |topic| topic.partitions);
         let read = self.topics().zip(self.assigned());
@@ -35,12 +35,12 @@ impl Membership {
         })
     }
 
-    /// Whether the leader may not see that a topic has grown.
+    /// Returns whether the leader may not notice when a topic gains partitions.
     pub(in crate::groups) fn may_miss_growth(&self) -> bool {
         self.leader_came_back && matches!(self.phase, Phase::Stable { .. })
     }
 
-    /// A topic has these partitions more: begins a rebalance where the leader may not see that.
+    /// Handles new partitions of a topic: starts a rebalance if the leader may not notice them.
     pub(in crate::groups) fn handle_grown(
         &mut self,
         cx: &mut Context<'_>,
@@ -54,7 +54,7 @@ impl Membership {
         }
     }
 
-    /// None if a member has something that only its assignor understands.
+    /// Decodes the assignments. Returns `None` if any is in a format that only its assignor understands.
     fn assigned(&self) -> Option<Assigned> {
         let members = self.members.values();
         members.map(|member| decode_assignment(&member.assignment)).collect::<Option<_>>().map(Assigned)

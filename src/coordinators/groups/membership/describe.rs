@@ -1,4 +1,4 @@
-//! A group, as people and tools see it.
+//! Describes classic protocol groups for users and tools.
 
 use core::fmt;
 use std::collections::BTreeSet;
@@ -11,34 +11,34 @@ use super::{Membership, Phase};
 use crate::groups::offsets::Retention;
 use crate::groups::{GroupDescription, GroupSummary, MemberDescription, Name};
 
-/// How a group is, by Kafka's names.
+/// The state of a group, with Kafka's names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GroupState {
-    /// Without members.
+    /// The group has no members.
     Empty,
-    /// Members join the next generation.
+    /// Members are joining the next generation.
     PreparingRebalance,
-    /// The leader assigns.
+    /// The leader is computing the assignment.
     CompletingRebalance,
-    /// Everybody has an assignment.
+    /// Every member has an assignment.
     Stable,
-    /// In the consumer protocol: who is to read what has to be worked out anew.
+    /// In the consumer protocol: the target assignment has to be recomputed.
     Assigning,
-    /// In the consumer protocol: members give back what others are to have.
+    /// In the consumer protocol: members are releasing partitions that others should get.
     Reconciling,
 }
 
-/// Which protocol the members of a group speak.
+/// The protocol that the members of a group use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GroupType {
-    /// They join, and one of them assigns.
+    /// Members join, and one of them computes the assignment.
     Classic,
     /// The coordinator assigns (KIP-848).
     Consumer,
 }
 
 impl GroupType {
-    /// Its name, as Kafka has it.
+    /// Returns Kafka's name for the type.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Classic => "classic",
@@ -48,7 +48,7 @@ impl GroupType {
 }
 
 impl GroupState {
-    /// Its name, as Kafka has it.
+    /// Returns Kafka's name for the state.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -73,22 +73,22 @@ impl fmt::Display for GroupState {
     }
 }
 
-/// How far a member is on its way into a generation.
+/// A member's progress in a rebalance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberStep {
-    /// It is to join the next generation and has not.
+    /// The member has not joined the next generation yet.
     ToJoin,
-    /// It waits for the next generation to begin.
+    /// The member is waiting for the next generation to begin.
     Joined,
-    /// It is to ask for its assignment and has not.
+    /// The member has not requested its assignment yet.
     ToSync,
-    /// It waits for its assignment.
+    /// The member is waiting for its assignment.
     Synced,
-    /// It has its assignment.
+    /// The member has its assignment.
     Assigned,
-    /// It is to give partitions back and has not.
+    /// The member has not released its revoked partitions yet.
     ToRelease,
-    /// It waits for partitions that others are to give back.
+    /// The member is waiting for other members to release partitions.
     AwaitsRelease,
 }
 
@@ -149,19 +149,19 @@ impl Membership {
         }
     }
 
-    /// Whether members speak Kafka's consumer protocol.
+    /// Returns whether the members are consumers, i.e. use Kafka's `consumer` protocol type.
     pub(in crate::groups) fn has_consumers(&self) -> bool {
         self.protocol_type.as_deref() == Some(PROTOCOL_TYPE)
     }
 
-    /// The topics that members read, as far as they tell; none if one of them does not.
+    /// Returns the topics that the members subscribe to, or `None` if any member's subscription is unknown.
     pub(in crate::groups) fn topics(&self) -> Option<BTreeSet<&str>> {
         if !self.has_consumers() {
             return None;
         }
         let mut topics = BTreeSet::new();
         for member in self.members.values() {
-            // While members join there may be no protocol common to all: any that a member knows says the same of topics.
+            // During a rebalance there may be no common protocol, but all of a member's protocols list the same topics.
             let chosen =
                 member.protocols.iter().find(|protocol| Some(&protocol.name) == self.protocol.as_ref());
             let protocol = chosen.or(member.protocols.first())?;
@@ -170,7 +170,7 @@ impl Membership {
         Some(topics)
     }
 
-    /// Which offsets it may do without.
+    /// Returns the rule by which the group's offsets expire.
     pub(in crate::groups) fn retention(&self) -> Retention {
         match self.phase {
             _ if self.protocol_type.is_none() => Retention::SinceCommit,

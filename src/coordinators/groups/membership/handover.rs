@@ -1,4 +1,4 @@
-//! A group whose members assign goes over to a coordinator that does.
+//! Hands a classic protocol group over to a coordinator that assigns.
 
 use super::{Membership, Phase};
 use crate::groups::context::Context;
@@ -7,8 +7,8 @@ use crate::groups::timers::Timer;
 use crate::groups::{GroupError, Name, Protocol};
 
 impl Membership {
-    /// The group as the log would have it now, without members that have never had an assignment. None where they do not speak Kafka's
-    /// consumer protocol.
+    /// Returns the group's current state as a generation record, without members that have never had an assignment. `None` if the members
+    /// are not consumers.
     pub(in crate::groups) fn hand_over(&self) -> Option<Generation> {
         let generation = Generation { number: self.generation, ..Generation::default() };
         if self.phase == Phase::Empty {
@@ -21,12 +21,12 @@ impl Membership {
         Some(Generation { protocol: Some(protocol), members, ..generation })
     }
 
-    /// All ways of assigning that a member knows: a generation has the one that was chosen.
+    /// Returns all assignment protocols that a member supports. A generation record has only the chosen one.
     pub(in crate::groups) fn protocols_of(&self, id: &str) -> Vec<Protocol> {
         self.members.get(id).map(|member| member.protocols.clone()).unwrap_or_default()
     }
 
-    /// Nobody is in it any longer: who waits is told to join again.
+    /// Dissolves the membership: waiting members are told to rejoin.
     pub(in crate::groups) fn dissolve(&mut self, cx: &mut Context<'_>) {
         let ids: Vec<Name> = self.members.keys().chain(&self.newcomers).cloned().collect();
         for id in ids {

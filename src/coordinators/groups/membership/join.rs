@@ -1,4 +1,4 @@
-//! Requests to join.
+//! Handles join requests.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -15,11 +15,11 @@ use crate::groups::{
     Answer, GROUP_BYTES_MAX, GroupError, JoinGroup, Joined, JoinedMember, Name, Protocol, Ticket, Topics,
 };
 
-/// How long a newcomer's request may wait. It does not know its id, so it cannot send heartbeats; if it lives it asks again.
+/// How long a new member's request may wait. The member does not know its id, so it cannot send heartbeats; if it is alive, it retries.
 const NEWCOMER_WAITS_AT_MOST: Duration = Duration::from_secs(5 * 60);
 
 impl Membership {
-    /// Someone joins. Answered when the next generation begins, or at once when there is nothing to wait for.
+    /// Handles a join request. The response is sent when the next generation begins, or immediately if there is nothing to wait for.
     pub(in crate::groups) fn join(
         &mut self,
         cx: &mut Context<'_>,
@@ -59,7 +59,7 @@ impl Membership {
         Ok(())
     }
 
-    /// Someone without an id joins.
+    /// Handles the join of a client without a member id.
     fn join_first(
         &mut self,
         cx: &mut Context<'_>,
@@ -82,7 +82,7 @@ impl Membership {
         Ok(())
     }
 
-    /// A member that was not there before.
+    /// Adds a new member.
     fn admit(&mut self, cx: &mut Context<'_>, ticket: Ticket, id: Name, join: JoinGroup) {
         if self.members.is_empty() {
             self.protocol_type = Some(join.protocol_type.clone());
@@ -99,13 +99,13 @@ impl Membership {
         self.rebalance(cx, &id, cause, reason);
     }
 
-    /// A known member joins: because it was told to, because something has changed, or because it did not hear the answer.
+    /// Handles the rejoin of a known member: it was told to rejoin, its metadata has changed, or it missed the response.
     fn join_again(&mut self, cx: &mut Context<'_>, ticket: Ticket, id: &Name, join: JoinGroup) {
         let has_changed = self.members.get(id).is_some_and(|member| member.protocols != join.protocols);
         let is_leader = self.leader.as_ref() == Some(id);
         let is_current = match self.phase {
             Phase::Syncing { .. } => !has_changed,
-            // A leader that joins again wants to assign again: it has seen new partitions, for one.
+            // A leader that rejoins wants to reassign, e.g. because it has seen new partitions.
             Phase::Stable { .. } => !has_changed && !is_leader,
             Phase::Empty | Phase::Joining { .. } => false,
         };
@@ -122,7 +122,7 @@ impl Membership {
         self.rebalance(cx, id, cause, reason);
     }
 
-    /// A static member is back under another id: it goes on with the assignment that it had (KIP-345).
+    /// Handles a static member that has returned under a new id. It keeps its assignment (KIP-345).
     fn replace(
         &mut self,
         cx: &mut Context<'_>,
@@ -160,7 +160,7 @@ impl Membership {
         }
     }
 
-    /// The new id of a static member is durable, or could not be stored.
+    /// Handles the result of logging a static member's new id.
     pub(in crate::groups) fn handle_replaced(
         &mut self,
         cx: &mut Context<'_>,
@@ -170,7 +170,7 @@ impl Membership {
         let Replaced { member: id, leader_before, can_skip_assignment } = replaced;
         let waits = self.members.get(&id).is_some_and(Member::waits_for_join);
         if !waits || !matches!(self.phase, Phase::Stable { .. }) {
-            // A rebalance has begun meanwhile and takes the member along.
+            // A rebalance has begun in the meantime and includes the member.
             return;
         }
         let Some(Waiting::Join(ticket)) = self.stop_waiting(&id) else { return };
@@ -178,7 +178,7 @@ impl Membership {
         let joined = result.map(|()| {
             let skip_assignment = can_skip_assignment && self.leader.as_ref() == Some(&id);
             let joined = self.joined(&id, skip_assignment);
-            // Who does not know that it may have nothing to assign is not told that it leads.
+            // A client that cannot skip the assignment is not told that it is the leader.
             let leader = if can_skip_assignment { None } else { leader_before };
             let leader = leader.unwrap_or_else(|| joined.leader.clone());
             Joined { leader, skip_assignment, ..joined }
@@ -186,7 +186,7 @@ impl Membership {
         cx.answer(ticket, Answer::Join(joined));
     }
 
-    /// What a member is told of the generation that it is in; with all members if it is to assign.
+    /// Builds a member's join response for the current generation. `with_members` includes all members, for the member that assigns.
     pub(super) fn joined(&self, id: &Name, with_members: bool) -> Joined {
         let protocol = self.protocol.as_deref().unwrap_or_default();
         let member = |(id, member): (&Name, &Member)| JoinedMember {
@@ -205,7 +205,7 @@ impl Membership {
         }
     }
 
-    /// The protocol that all members know and that most of them would rather have than any other such.
+    /// Chooses, among the protocols that all members support, the one that most of them prefer.
     pub(super) fn choose_protocol(&self) -> Option<String> {
         let is_common = |name: &str| self.protocols.get(name) == Some(&self.members.len());
         let mut votes: Vec<(&str, usize)> = Vec::new();
@@ -217,11 +217,12 @@ impl Membership {
                 None => votes.push((vote, 1)),
             }
         }
-        // Of equals the first: the order of members does not change.
+        // On a tie, the first one wins. The order of members is stable.
         votes.into_iter().rev().max_by_key(|&(_, count)| count).map(|(name, _)| name.to_owned())
     }
 
-    /// Whether who joins knows a protocol that all others do. What a static member knew before it came back does not count.
+    /// Returns whether the joining member supports a protocol that all others do. The protocols that a static member supported before it
+    /// returned are ignored.
     fn supports(&self, join: &JoinGroup) -> bool {
         let JoinGroup { instance, protocol_type, protocols, .. } = join;
         if self.members.is_empty() {
@@ -237,7 +238,8 @@ impl Membership {
         self.protocol_type.as_ref() == Some(protocol_type) && protocols.iter().any(is_common)
     }
 
-    /// Whoever is in may stay; of those who join a new generation the first ones are taken.
+    /// Returns whether the group has capacity for a join. Existing members may stay; a new generation admits members in the order in which
+    /// they join.
     fn has_place_for(&self, join: &JoinGroup, members_max: usize) -> bool {
         let JoinGroup { instance, client_id, client_host, protocols, .. } = join;
         let bytes = join_bytes(instance.as_deref(), client_id, client_host, protocols);
@@ -264,7 +266,7 @@ impl Membership {
         self.insert(id.clone(), member);
     }
 
-    /// Whether a member that is back wants the topics that it had. The rest of what it says differs with every start.
+    /// Returns whether a returning member subscribes to the same topics as before. The rest of its metadata changes with every restart.
     fn reads_the_same(&self, before: &[Protocol], after: &[Protocol]) -> bool {
         let topics = |protocols: &'_ [Protocol]| {
             let chosen = protocols.iter().find(|protocol| Some(&protocol.name) == self.protocol.as_ref())?;
@@ -275,7 +277,7 @@ impl Membership {
     }
 }
 
-/// Memory that an id costs which nobody has joined with yet.
+/// Returns the memory cost of a pending member id.
 pub(super) fn newcomer_bytes(id: &str) -> usize {
     256 + id.len()
 }

@@ -1,4 +1,4 @@
-//! Members that leave, and those that are gone without a word.
+//! Handles members that leave and members whose session expires.
 
 use super::join::newcomer_bytes;
 use super::rebalance::Cause;
@@ -7,7 +7,7 @@ use crate::groups::context::Context;
 use crate::groups::{GroupError, LeaveGroup, Leaving, Name};
 
 impl Membership {
-    /// Members leave, or an operator removes them: a result for each.
+    /// Removes members, at their own or an operator's request, and returns a result for each.
     pub(in crate::groups) fn leave(
         &mut self,
         cx: &mut Context<'_>,
@@ -29,7 +29,7 @@ impl Membership {
         results
     }
 
-    /// The session of a member, or of a newcomer that never joined, is over.
+    /// Handles the session expiry of a member, or of a pending member that never joined.
     pub(in crate::groups) fn expire_session(&mut self, cx: &mut Context<'_>, id: &Name) {
         tracing::info!(group = %self.group, member = %id, "session is over");
         if self.forget(cx, id) {
@@ -52,7 +52,7 @@ impl Membership {
         Ok(id)
     }
 
-    /// Whether it was a member, and not only about to become one.
+    /// Removes a member or pending member. Returns whether it was a full member.
     fn forget(&mut self, cx: &mut Context<'_>, id: &Name) -> bool {
         if self.newcomers.remove(id) {
             self.bytes -= newcomer_bytes(id);
@@ -63,7 +63,7 @@ impl Membership {
         true
     }
 
-    /// A member is gone: the others share what it had, and wait for it no longer.
+    /// Continues after a member's removal: the others stop waiting for it and take over its partitions.
     fn go_on_without(&mut self, cx: &mut Context<'_>, id: &Name, cause: Cause) {
         if !self.members.is_empty() {
             self.rebalance(cx, id, cause, None);

@@ -11,13 +11,13 @@ use crate::groups::{JoinGroup, Name, Protocol, Ticket};
 /// What a member waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Waiting {
-    /// For the next generation.
+    /// The member waits for the next generation.
     Join(Ticket),
-    /// For its assignment.
+    /// The member waits for its assignment.
     Sync(Ticket),
 }
 
-/// A member, as its group knows it.
+/// The state that a group keeps for a member.
 #[derive(Clone, Debug)]
 pub(super) struct Member {
     pub(super) instance: Option<String>,
@@ -28,9 +28,9 @@ pub(super) struct Member {
     pub(super) protocols: Vec<Protocol>,
     pub(super) assignment: Bytes,
     pub(super) waiting: Option<Waiting>,
-    /// It has never been told its id, so it cannot send heartbeats.
+    /// The member has never been told its id, so it cannot send heartbeats.
     pub(super) is_new: bool,
-    /// When something was heard of it last.
+    /// The time of the member's last request.
     pub(super) heard: Mono,
 }
 
@@ -51,7 +51,7 @@ impl Member {
         }
     }
 
-    /// As it was written down, with the one protocol that was chosen then.
+    /// Restores a member from its record, which has only the protocol that was chosen at the time.
     pub(super) fn restored(now: Mono, record: MemberRecord, protocol: &str) -> Self {
         Self {
             instance: record.instance,
@@ -67,7 +67,7 @@ impl Member {
         }
     }
 
-    /// To be written down with this assignment.
+    /// Returns the member's record for the log, with this assignment.
     pub(super) fn record(&self, id: &Name, protocol: &str, assignment: Bytes) -> MemberRecord {
         MemberRecord {
             id: id.clone(),
@@ -81,7 +81,7 @@ impl Member {
         }
     }
 
-    /// What it says about itself under a protocol.
+    /// Returns the member's metadata for a protocol.
     pub(super) fn metadata(&self, protocol: &str) -> Bytes {
         let known = self.protocols.iter().find(|known| known.name == protocol);
         known.map(|known| known.metadata.clone()).unwrap_or_default()
@@ -91,14 +91,14 @@ impl Member {
         matches!(self.waiting, Some(Waiting::Join(_)))
     }
 
-    /// Memory that it holds.
+    /// Returns the memory used by the member.
     pub(super) fn bytes(&self) -> usize {
         join_bytes(self.instance.as_deref(), &self.client_id, &self.client_host, &self.protocols)
             + self.assignment.len()
     }
 }
 
-/// Memory that a joining member is going to hold.
+/// Returns the memory that a joining member will use.
 pub(in crate::groups) fn join_bytes(
     instance: Option<&str>,
     client_id: &str,
@@ -107,12 +107,12 @@ pub(in crate::groups) fn join_bytes(
 ) -> usize {
     let protocols = protocols.iter().map(|protocol| protocol.name.len() + protocol.metadata.len() + 64);
     MEMBER_BYTES
-        // The table of instances has it, too.
+        // The table of instances holds the id a second time.
         + 2 * instance.map_or(0, str::len)
         + client_id.len()
         + client_host.len()
         + protocols.sum::<usize>()
 }
 
-/// What any member costs: its places in the group's tables, its timer, its id.
+/// The fixed memory cost of a member: its entries in the group's tables, its timer and its id.
 const MEMBER_BYTES: usize = 1024;

@@ -1,12 +1,12 @@
-//! Who is in a group, and how its members agree on who reads what: Kafka's classic protocol.
+//! Kafka's classic group protocol: tracks the members of a group and lets them agree on an assignment.
 //!
-//! `Empty`: nobody is there. `PreparingRebalance`: members join a new generation, known ones are waited for.
-//! `CompletingRebalance`: all have joined, the leader assigns. `Stable`: everybody can have its assignment.
-//! What members say about themselves and what they are assigned is opaque here: so cooperative rebalancing needs nothing.
+//! `Empty`: there are no members. `PreparingRebalance`: members join a new generation, and known members are waited for.
+//! `CompletingRebalance`: all have joined and the leader assigns. `Stable`: every member can fetch its assignment. Member metadata and
+//! assignments are opaque here, so cooperative rebalancing needs no special support.
 //!
-//! Reading order: this file (the tables), `join` (requests to join), `rebalance` (from one generation to the next), `sync`
-//! (assignments), `leave` (who goes, and who is gone), `speak` (heartbeats, and whose commits count), `handover` (to a coordinator that
-//! assigns), `coverage` (partitions that nobody reads), `describe`.
+//! Reading order: this file (the tables), `join` (join requests), `rebalance` (from one generation to the next), `sync` (assignments),
+//! `leave` (departures and expiry), `speak` (heartbeats and commit checks), `handover` (conversion to the consumer protocol), `coverage`
+//! (unassigned partitions), `describe`.
 
 mod coverage;
 mod describe;
@@ -33,26 +33,26 @@ pub use self::describe::{GroupState, GroupType, MemberStep};
 pub(super) use self::member::join_bytes;
 pub use self::rebalance::{Cause, Rebalance};
 
-/// How far a group is on its way to the next generation.
+/// A group's progress towards its next generation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Phase {
-    /// Without members.
+    /// The group has no members.
     Empty,
-    /// Members join.
+    /// Members are joining.
     Joining {
-        /// Of a group that was empty: up to when newcomers can put the first generation off.
+        /// For a previously empty group: the latest time to which new members can delay the first generation.
         first_until: Option<Mono>,
     },
     /// The leader's assignment is missing, or not durable yet.
     Syncing {
-        /// It has come.
+        /// The assignment has arrived and is being logged.
         is_storing: bool,
-        /// Who has not asked for it.
+        /// The members that have not requested their assignment yet.
         missing: BTreeSet<Name>,
     },
-    /// Everybody has an assignment.
+    /// Every member has an assignment.
     Stable {
-        /// Who has not asked for it.
+        /// The members that have not requested their assignment yet.
         missing: BTreeSet<Name>,
     },
 }
@@ -67,23 +67,23 @@ pub(super) struct Membership {
     protocol_type: Option<String>,
     protocol: Option<String>,
     leader: Option<Name>,
-    /// The leader is a static member that may have come back since it assigned.
+    /// The leader is a static member that may have restarted since it computed the assignment.
     leader_came_back: bool,
     members: BTreeMap<Name, Member>,
-    /// Static members by the ids that they keep.
+    /// The static members, by instance id.
     instances: BTreeMap<String, Name>,
-    /// Ids that were given out and that nobody has joined with yet (KIP-394).
+    /// Pending members: ids that were handed out and have not been used to join yet (KIP-394).
     newcomers: BTreeSet<Name>,
-    /// How many members wait for the next generation.
+    /// The number of members waiting for the next generation.
     joined: usize,
-    /// How many members know each protocol.
+    /// The number of members that support each protocol.
     protocols: BTreeMap<String, usize>,
     rebalances: VecDeque<Rebalance>,
     bytes: usize,
 }
 
 impl Membership {
-    /// A group that nobody has joined.
+    /// Creates an empty group.
     pub(super) fn new(group: Name, now: TimestampMs) -> Self {
         let name_bytes = group.len();
         Self {
@@ -105,7 +105,7 @@ impl Membership {
         }
     }
 
-    /// A group as its log tells it. Its members have their session timeouts from now on to be heard of.
+    /// Restores a group from its logged generation. The members' session timeouts start now.
     pub(super) fn restore(group: Name, generation: Generation, cx: &mut Context<'_>) -> Self {
         let mut restored = Self::new(group, generation.since.unwrap_or(cx.now.wall));
         restored.generation = generation.number;
@@ -128,7 +128,7 @@ impl Membership {
         if restored.leader.is_none()
             && let Some(first) = first
         {
-            // The coordinator assigned until now. Members read on what they have until all have joined again.
+            // The coordinator has assigned until now. Members keep their partitions until all have rejoined.
             restored.rebalance(cx, &first, Cause::TookOver, None);
         }
         restored
@@ -138,7 +138,7 @@ impl Membership {
         self.generation
     }
 
-    /// The log holds this generation: where nobody is there, numbers go on from it.
+    /// Records that the log has this generation. If the group is empty, its generation numbers continue from there.
     pub(super) fn recall(&mut self, generation: &Generation) {
         if self.phase == Phase::Empty && self.generation < generation.number {
             self.generation = generation.number;
@@ -146,7 +146,7 @@ impl Membership {
         }
     }
 
-    /// Another coordinator has taken over: whoever waits is told.
+    /// Fails all waiting requests, because another coordinator has taken over.
     pub(super) fn close(&mut self, cx: &mut Context<'_>) {
         let ids: Vec<Name> = self.members.keys().cloned().collect();
         for id in ids {
@@ -154,17 +154,17 @@ impl Membership {
         }
     }
 
-    /// Whether nobody is there or about to come.
+    /// Returns whether the group has neither members nor pending ones.
     pub(super) fn is_deserted(&self) -> bool {
         self.phase == Phase::Empty && self.newcomers.is_empty()
     }
 
-    /// Whether it has no members.
+    /// Returns whether the group has no members.
     pub(super) fn is_empty(&self) -> bool {
         self.phase == Phase::Empty
     }
 
-    /// Memory that it holds.
+    /// Returns the memory used by the membership.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -181,7 +181,7 @@ impl Membership {
         self.members.insert(id, member);
     }
 
-    /// Takes a member out of all tables; whoever waits for it is the caller's to answer.
+    /// Removes a member from all tables. The caller must respond to its waiting request, if any.
     fn take(&mut self, cx: &mut Context<'_>, id: &Name) -> Option<Member> {
         let member = self.members.remove(id)?;
         cx.out.timers.clear(self.session(id));
@@ -204,14 +204,14 @@ impl Membership {
         Some(member)
     }
 
-    /// A member is gone. If it waits for something it is told so, and can join again if it lives.
+    /// Removes a member and fails its waiting request, if any. If the member is alive, it can rejoin.
     fn remove(&mut self, cx: &mut Context<'_>, id: &Name) {
         if let Some(member) = self.take(cx, id) {
             refuse(cx, member.waiting, GroupError::UnknownMember);
         }
     }
 
-    /// A member begins to wait. What it waited for before it has given up; that is answered all the same.
+    /// Makes a member wait. Its previous waiting request is abandoned but still gets a response.
     fn wait(&mut self, cx: &mut Context<'_>, id: &Name, waiting: Waiting) {
         self.end_wait(cx, id, GroupError::Rebalancing);
         let Some(member) = self.members.get_mut(id) else { return };
@@ -222,20 +222,20 @@ impl Membership {
         cx.out.timers.clear(session);
     }
 
-    /// A member no longer waits: gives what it waited for.
+    /// Ends a member's wait and returns its waiting request.
     fn stop_waiting(&mut self, id: &Name) -> Option<Waiting> {
         let member = self.members.get_mut(id)?;
         self.joined -= usize::from(member.waits_for_join());
         member.waiting.take()
     }
 
-    /// A member waits in vain.
+    /// Fails a member's waiting request with `error`.
     fn end_wait(&mut self, cx: &mut Context<'_>, id: &Name, error: GroupError) {
         let waiting = self.stop_waiting(id);
         refuse(cx, waiting, error);
     }
 
-    /// Something was heard of a member: its session goes on, unless it waits for us.
+    /// Records activity of a member and restarts its session timer, unless it is waiting for the coordinator.
     fn hear(&mut self, cx: &mut Context<'_>, id: &Name) {
         let session = self.session(id);
         if let Some(member) = self.members.get_mut(id) {
@@ -256,7 +256,7 @@ impl Membership {
     }
 }
 
-/// Answers whoever waits with an error.
+/// Responds to a waiting request with an error.
 fn refuse(cx: &mut Context<'_>, waiting: Option<Waiting>, error: GroupError) {
     match waiting {
         Some(Waiting::Join(ticket)) => cx.answer(ticket, Answer::Join(Err(error))),

@@ -1,4 +1,4 @@
-//! From one generation to the next.
+//! Rebalances: the transition from one generation to the next.
 
 use core::fmt;
 use std::collections::BTreeSet;
@@ -13,33 +13,33 @@ use crate::groups::record::{Generation, Record};
 use crate::groups::timers::Timer;
 use crate::groups::{Answer, GroupError, Name};
 
-/// Rebalances that a group remembers, for people.
+/// The number of recent rebalances that a group remembers for diagnostics.
 const REBALANCES_MAX: usize = 10;
-/// The longest reason of a client that is remembered, in bytes.
+/// The maximum stored length of a client's reason, in bytes.
 const REASON_BYTES_MAX: usize = 255;
 
-/// What began a rebalance.
+/// What triggered a rebalance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
     /// A member joined.
     Joined,
-    /// A member changed what it says about itself: its topics, what it owns.
+    /// A member changed its metadata, such as its subscription or its owned partitions.
     Changed,
     /// The leader wants to assign again.
     Asked,
     /// A member left.
     Left,
-    /// Nothing was heard of a member for its session timeout.
+    /// A member's session timed out.
     Silent,
-    /// A member joined and never asked for its assignment.
+    /// A member joined and never requested its assignment.
     NeverSynced,
     /// The leader's assignment could not be stored.
     NotStored,
-    /// A member did not give partitions back within its rebalance timeout.
+    /// A member did not release partitions within its rebalance timeout.
     NeverRevoked,
-    /// Topics that are read have come, gone or grown.
+    /// Subscribed topics were created, deleted or given more partitions.
     NewPartitions,
-    /// Members of the classic protocol were left to assign among themselves.
+    /// Only classic protocol members remain, and they now assign among themselves.
     TookOver,
 }
 
@@ -60,30 +60,30 @@ impl fmt::Display for Cause {
     }
 }
 
-/// A rebalance of the past.
+/// A past rebalance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rebalance {
-    /// When it began.
+    /// When the rebalance began.
     pub at: TimestampMs,
-    /// When everybody had an assignment; none if it has not come to that.
+    /// When every member had an assignment, or `None` if that has not happened.
     pub ended: Option<TimestampMs>,
-    /// What began it,
+    /// What triggered the rebalance.
     pub cause: Cause,
-    /// and who.
+    /// The member that triggered it.
     pub member: Name,
     /// What the member gave as its reason (KIP-800).
     pub reason: Option<String>,
 }
 
 impl Rebalance {
-    /// Memory that it takes; its member may be gone, and only it know the name.
+    /// Returns the memory used. The name is included, because the member may be gone and this may be its last reference.
     fn bytes(&self) -> usize {
         size_of::<Self>() + self.member.len() + self.reason.as_ref().map_or(0, String::len)
     }
 }
 
 impl Membership {
-    /// Something asks for another generation: begins it, or goes on with the one that has begun.
+    /// Starts a rebalance, or continues the one in progress.
     pub(super) fn rebalance(
         &mut self,
         cx: &mut Context<'_>,
@@ -98,7 +98,7 @@ impl Membership {
         }
     }
 
-    /// Nobody is left to be waited for, perhaps. A first generation waits for its time all the same.
+    /// Completes the join phase if all members have joined. A first generation still waits for its initial delay.
     pub(super) fn complete_if_all_joined(&mut self, cx: &mut Context<'_>) {
         if self.phase == (Phase::Joining { first_until: None }) && self.have_all_joined() {
             self.complete_join(cx);
@@ -130,13 +130,13 @@ impl Membership {
         }
     }
 
-    /// Nobody is waited for any longer: whoever has joined makes up the next generation.
+    /// Ends the join phase: the members that have joined form the next generation.
     pub(in crate::groups) fn complete_join(&mut self, cx: &mut Context<'_>) {
         if !matches!(self.phase, Phase::Joining { .. }) {
             return;
         }
         cx.out.timers.clear(Timer::Join { group: self.group.clone() });
-        // Static members may come back to what they had for as long as their sessions last.
+        // Static members may return to their assignments for as long as their sessions last.
         let is_late = |member: &Member| !member.waits_for_join() && member.instance.is_none();
         let late: Vec<Name> =
             self.members.iter().filter(|(_, member)| is_late(member)).map(|(id, _)| id.clone()).collect();
@@ -151,7 +151,7 @@ impl Membership {
         let has_joined = |id: &Name| self.members.get(id).is_some_and(Member::waits_for_join);
         if !self.leader.as_ref().is_some_and(has_joined) {
             let Some(first) = self.members.keys().find(|id| has_joined(id)).cloned() else {
-                // Only static members are left, and all are away: they come back or their sessions end.
+                // Only static members remain, and all are away. Wait until they return or their sessions expire.
                 let latest = cx.now.mono + self.rebalance_timeout();
                 cx.out.timers.set(Timer::Join { group: self.group.clone() }, latest);
                 return;
@@ -184,7 +184,7 @@ impl Membership {
         self.enter(cx, Phase::Syncing { is_storing: false, missing: joined });
     }
 
-    /// The last member is gone.
+    /// Makes the group empty after its last member has gone.
     pub(super) fn become_empty(&mut self, cx: &mut Context<'_>) {
         for timer in [Timer::Join { group: self.group.clone() }, Timer::Sync { group: self.group.clone() }] {
             cx.out.timers.clear(timer);
@@ -196,11 +196,11 @@ impl Membership {
         self.note_ended(cx.now.wall);
         tracing::info!(group = %self.group, generation = self.generation, "group has no members");
         let record = self.record(cx.now.wall, |_| unreachable!("there are no members"));
-        // If this fails, the members of before are found in the log, and their sessions end once more.
+        // If this append fails, the previous members are restored from the log and their sessions expire again.
         cx.out.journal.push(cx.now.wall, vec![record], Then::Nothing);
     }
 
-    /// The generation with these assignments, to be written down.
+    /// Returns the log record of the generation with these assignments.
     pub(super) fn record(&self, now: TimestampMs, assignment: impl Fn(&Name) -> bytes::Bytes) -> Record {
         let protocol = self.protocol.as_deref().unwrap_or_default();
         let members = self.members.iter().map(|(id, member)| member.record(id, protocol, assignment(id)));
@@ -215,7 +215,7 @@ impl Membership {
         Record::Group { group: self.group.clone(), generation: Some(generation) }
     }
 
-    /// Everybody has an assignment, or nobody is left who would want one.
+    /// Marks the last rebalance as complete, because every member has an assignment or none is left.
     pub(super) fn note_ended(&mut self, now: TimestampMs) {
         if let Some(last) = self.rebalances.back_mut() {
             last.ended = Some(now);

@@ -1,11 +1,11 @@
-//! Who may speak for a group: heartbeats, and whose offsets count.
+//! Validates requests of members: heartbeats and offset commits.
 
 use super::{Membership, Phase};
 use crate::groups::context::Context;
 use crate::groups::{Caller, GroupError, Name};
 
 impl Membership {
-    /// A member lives.
+    /// Handles a member's heartbeat.
     pub(in crate::groups) fn heartbeat(
         &mut self,
         cx: &mut Context<'_>,
@@ -19,7 +19,7 @@ impl Membership {
         }
     }
 
-    /// Whether offsets may be committed: by members of this generation, and by anybody where there are no members.
+    /// Checks that `from` may commit offsets. Members must be in the current generation; an empty group allows any client.
     pub(in crate::groups) fn check_commit(
         &mut self,
         cx: &mut Context<'_>,
@@ -36,7 +36,7 @@ impl Membership {
         Ok(())
     }
 
-    /// The member who speaks, if it is one of this generation.
+    /// Returns the id of the requesting member, if it is in the current generation.
     pub(super) fn validate_caller(&self, from: &Caller) -> Result<Name, GroupError> {
         let id = Name::from(from.member.as_str());
         self.validate(&id, from.instance.as_deref())?;
@@ -46,7 +46,7 @@ impl Membership {
         Ok(id)
     }
 
-    /// Whether there is such a member, and nobody has taken over its instance id.
+    /// Checks that the member exists and that no other member has taken over its instance id.
     pub(super) fn validate(&self, id: &Name, instance: Option<&str>) -> Result<(), GroupError> {
         if let Some(instance) = instance {
             let current = self.instances.get(instance).ok_or(GroupError::UnknownMember)?;

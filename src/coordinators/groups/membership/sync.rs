@@ -1,4 +1,4 @@
-//! Assignments: the leader brings them, the log keeps them, then every member gets its own.
+//! Distributes assignments: the leader supplies them, they are logged, and then each member gets its own.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::groups::timers::Timer;
 use crate::groups::{Answer, GroupError, Name, SyncGroup, Synced, Ticket};
 
 impl Membership {
-    /// A member wants its assignment; the leader brings all of them.
+    /// Handles a member's request for its assignment. The leader's request carries all assignments.
     pub(in crate::groups) fn sync(&mut self, cx: &mut Context<'_>, ticket: Ticket, sync: SyncGroup) {
         if let Err(error) = self.try_sync(cx, ticket, sync) {
             cx.answer(ticket, Answer::Sync(Err(error)));
@@ -46,7 +46,7 @@ impl Membership {
         Ok(())
     }
 
-    /// Writes the leader's assignments down. Who is not in them gets an empty one.
+    /// Logs the leader's assignments. A member that is missing from them gets an empty one.
     fn store(&mut self, cx: &mut Context<'_>, assignments: Vec<(String, Bytes)>) {
         if let Phase::Syncing { is_storing, .. } = &mut self.phase {
             *is_storing = true;
@@ -60,7 +60,7 @@ impl Membership {
         cx.out.journal.push(cx.now.wall, vec![record], then);
     }
 
-    /// A generation's assignments are durable, or could not be stored.
+    /// Handles the result of logging a generation's assignments.
     pub(in crate::groups) fn handle_assigned(
         &mut self,
         cx: &mut Context<'_>,
@@ -92,7 +92,7 @@ impl Membership {
         }
     }
 
-    /// Members that joined and never asked for what they were assigned are removed.
+    /// Removes the members that joined but never requested their assignment.
     pub(in crate::groups) fn expire_syncs(&mut self, cx: &mut Context<'_>) {
         let (Phase::Syncing { missing, .. } | Phase::Stable { missing }) = &self.phase else { return };
         let missing: Vec<Name> = missing.iter().cloned().collect();
@@ -103,7 +103,7 @@ impl Membership {
         self.rebalance(cx, &first, Cause::NeverSynced, None);
     }
 
-    /// Whoever waits for an assignment waits in vain.
+    /// Fails all requests that are waiting for an assignment.
     pub(super) fn refuse_syncs(&mut self, cx: &mut Context<'_>, error: &GroupError) {
         if !matches!(self.phase, Phase::Syncing { .. }) {
             return;

@@ -1,4 +1,4 @@
-//! Records of groups of the consumer protocol (KIP-848). Their values have one version, 0, and are flexible.
+//! The records of consumer protocol groups (KIP-848). Their values have a single version, 0, which is flexible.
 
 use bytes::Bytes;
 use ringmain_wire::ids::{PartitionId, PartitionIndex, TopicId};
@@ -8,18 +8,18 @@ use super::fields::{Reader, Writer};
 use crate::groups::consumer::{Current, HeldSince, Partitions, Step, Subscriber};
 use crate::groups::{ClassicMember, Name, Protocol};
 
-/// A part of a group; without a value it is gone.
+/// A part of a group. `None` as the value is a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConsumerRecord {
     /// The group's epoch.
     Epoch(Option<i32>),
-    /// The one that the targets were worked out for.
+    /// The epoch for which the targets were computed.
     TargetEpoch(Option<i32>),
-    /// What a member says about itself.
+    /// A member's metadata.
     Member { member: Name, about: Option<Subscriber> },
-    /// What it is to have.
+    /// A member's target assignment.
     Target { member: Name, partitions: Option<Partitions> },
-    /// What it has.
+    /// A member's current assignment.
     Current { member: Name, current: Option<Current> },
 }
 
@@ -32,13 +32,13 @@ const CURRENT_KEY: i16 = 8;
 const VALUE: i16 = 0;
 /// Every version of these values is flexible.
 const VALUE_FLEXIBLE: i16 = 0;
-/// Under this tag stands what only members of the classic protocol say.
+/// The tag of the fields that only classic protocol members have.
 const CLASSIC_TAG: usize = 0;
-/// Under this tag stands the user that a member has logged in as: Kafka has none for that, and skips it.
+/// The tag of a member's authenticated user. Kafka has no such field and skips it.
 const USER_TAG: usize = 10_000;
-/// Under this tag of a topic's partitions stands from which epochs on the member has held them, as Kafka writes it since 4.3.
+/// The tag, within a topic's partitions, of the epochs since which the member has held them. Kafka writes it since 4.3.
 const HELD_SINCE_TAG: usize = 0;
-/// A structure that may be missing begins with this if it is there.
+/// The first byte of a nullable structure that is present.
 const PRESENT: i8 = 1;
 
 impl ConsumerRecord {
@@ -70,7 +70,7 @@ impl ConsumerRecord {
         }
     }
 
-    /// The inverse, behind the kind in the key; none for kinds that are not known here.
+    /// The inverse of `encode`, with `key` positioned after the record type. Returns `None` for unknown types.
     pub(super) fn decode(
         kind: i16,
         key: &mut Reader<'_>,
@@ -213,7 +213,8 @@ fn held_since_field(current: &Current, partitions: &[PartitionId]) -> Writer {
     field
 }
 
-/// Since when a member has held what it has where nothing is said of that; its epoch is negative while it is away.
+/// Returns the default epoch since which a member has held its partitions if none is recorded. A member's epoch is negative while it is
+/// away.
 fn since_at_the_latest(epoch: i32) -> i32 {
     epoch.max(0)
 }
@@ -237,7 +238,7 @@ fn decode_current(value: &[u8]) -> Result<Current, UnreadableRecord> {
     Ok(Current { epoch, epoch_before, step, assigned, revoking, held_since })
 }
 
-/// Writes partitions by topic; `end_topic` ends what is said of one.
+/// Writes partitions grouped by topic. `end_topic` ends each topic's structure.
 fn write_partitions(
     value: &mut Writer,
     partitions: &Partitions,
@@ -254,7 +255,7 @@ fn write_partitions(
     }
 }
 
-/// The inverse, with what is said of since when they are held.
+/// The inverse of `write_partitions`. Also fills `held_since` with the recorded epochs.
 fn read_partitions(
     value: &mut Reader<'_>,
     held_since: &mut HeldSince,

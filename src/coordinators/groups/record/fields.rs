@@ -1,17 +1,17 @@
-//! Fields of records: big-endian numbers, text and bytes behind their length.
+//! Encodes and decodes record fields: big-endian numbers, and length-prefixed strings and bytes.
 
 use core::time::Duration;
 
 use super::{TEXT_BYTES_MAX, UnreadableRecord};
 
-/// Room for the key or value of most offsets, so that it is written with one allocation.
+/// The initial capacity, enough for the key or value of most offsets with one allocation.
 const CAPACITY: usize = 64;
 
 /// Writes a key or value, which begins with its version.
 #[derive(Debug)]
 pub(super) struct Writer {
     bytes: Vec<u8>,
-    /// As a flexible [`Reader`] has it.
+    /// Whether the flexible encoding is used, as in [`Reader`].
     flexible: bool,
 }
 
@@ -22,12 +22,12 @@ impl Writer {
         Self { bytes, flexible: false }
     }
 
-    /// Of a version whose lengths are varints, and whose structures end with what later versions add.
+    /// Creates a writer for a flexible version, in which lengths are varints and structures end with tagged fields.
     pub(super) fn flexible(version: i16) -> Self {
         Self { flexible: true, ..Self::new(version) }
     }
 
-    /// Of what stands under a tag of such a version.
+    /// Creates a writer for the contents of a tagged field.
     pub(super) fn tagged() -> Self {
         Self { bytes: Vec::new(), flexible: true }
     }
@@ -48,7 +48,7 @@ impl Writer {
         self.bytes.extend_from_slice(&number.to_be_bytes());
     }
 
-    /// A duration, or the longest one that fits.
+    /// Writes a duration, saturating at the largest one that fits.
     pub(super) fn milliseconds(&mut self, span: Duration) {
         self.i32(i32::try_from(span.as_millis()).unwrap_or(i32::MAX));
     }
@@ -79,12 +79,12 @@ impl Writer {
         }
     }
 
-    /// A structure ends here, and has nothing that later versions add.
+    /// Ends a structure without tagged fields.
     pub(super) fn end_structure(&mut self) {
         self.varint(0);
     }
 
-    /// A structure ends here, with fields that later versions have added, by their tags.
+    /// Ends a structure with these tagged fields.
     pub(super) fn end_structure_with(&mut self, fields: impl IntoIterator<Item = (usize, Self)>) {
         let fields: Vec<(usize, Self)> = fields.into_iter().collect();
         self.varint(fields.len());
@@ -113,16 +113,16 @@ impl Writer {
     }
 }
 
-/// Reads what a [`Writer`] wrote, or whatever else is there.
+/// Reads what a [`Writer`] wrote, without trusting the input.
 #[derive(Debug)]
 pub(super) struct Reader<'a> {
     rest: &'a [u8],
-    /// Lengths are varints, and whatever later versions add stands behind each structure (KIP-482).
+    /// Lengths are varints, and each structure ends with tagged fields (KIP-482).
     flexible: bool,
 }
 
 impl<'a> Reader<'a> {
-    /// The version, and a reader of what follows: as values have it from `flexible_from` on.
+    /// Reads the version and returns it with a reader for the rest, which is flexible from version `flexible_from` on.
     pub(super) fn new(bytes: &'a [u8], flexible_from: i16) -> Result<(i16, Self), UnreadableRecord> {
         let mut reader = Self { rest: bytes, flexible: false };
         let version = reader.i16()?;
@@ -174,7 +174,7 @@ impl<'a> Reader<'a> {
         Err(UnreadableRecord::Malformed)
     }
 
-    /// A length in front of something; none where that is absent.
+    /// Reads a length prefix. Returns `None` for a null value.
     fn length(
         &mut self,
         fixed: impl FnOnce(&mut Self) -> Result<i32, UnreadableRecord>,
@@ -208,13 +208,13 @@ impl<'a> Reader<'a> {
         self.take(length)
     }
 
-    /// A structure ends here: passes over what later versions have added to it.
+    /// Ends a structure, skipping its tagged fields.
     pub(super) fn end_structure(&mut self) -> Result<(), UnreadableRecord> {
         self.end_structure_with([])?;
         Ok(())
     }
 
-    /// The same, but for what stands under these tags.
+    /// Ends a structure and returns a reader for each field in `tags` that is present. Other tagged fields are skipped.
     pub(super) fn end_structure_with<const TAGS: usize>(
         &mut self,
         tags: [usize; TAGS],

@@ -1,11 +1,10 @@
-//! Records of the topic `__consumer_offsets`, byte for byte as Kafka 4 writes them, so that tools which read it work.
+//! The record format of the topic `__consumer_offsets`, byte for byte as Kafka 4 writes it, so that tools that read the topic work.
 //!
-//! Values are written in version 3, which every tool reads, and read in all versions up to 4, which Kafka writes since 4.2.
-//! A key begins with a number that says what the record is about: 0 and 1 an offset, 2 a group of the classic protocol, 3 to 8 one of
-//! the consumer protocol. Those of other kinds of groups (KIP-932) have higher numbers and are passed over. A record without a value
-//! deletes.
+//! Values are written in version 3, which every tool reads, and are read in all versions up to 4, which Kafka writes since 4.2. A key
+//! begins with the record type: 0 and 1 for an offset, 2 for a classic protocol group, 3 to 8 for a consumer protocol group. Other kinds of
+//! groups (KIP-932) have higher types, which are skipped. A record without a value is a tombstone.
 //!
-//! Of which topic an offset is stands in a header: values have had a place for that only since version 4.
+//! An offset's topic id is stored in a header, because values have a field for it only since version 4.
 
 mod consumer;
 mod fields;
@@ -22,31 +21,31 @@ use self::fields::{Reader, Writer};
 use super::doubts::OffsetPlace;
 use super::{Committed, Name};
 
-/// What a record says, and with it the state of a group after it.
+/// A decoded record, which sets part of a group's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
-    /// The committed offset of a partition; none when it is forgotten.
+    /// The committed offset of a partition; `None` deletes it.
     Offset { group: Name, topic: String, partition: PartitionIndex, committed: Option<Committed> },
-    /// A generation with its assignments; none when the group is gone.
+    /// A generation with its assignments; `None` deletes the group.
     Group { group: Name, generation: Option<Generation> },
-    /// A part of a group of the consumer protocol.
+    /// A part of a consumer protocol group.
     Consumer { group: Name, record: ConsumerRecord },
 }
 
-/// A generation of a group, as it is kept.
+/// A generation of a group, as stored in the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Generation {
-    /// What kind of group; none where only offsets were ever committed.
+    /// The protocol type; `None` if the group was only ever used to commit offsets.
     pub protocol_type: Option<String>,
     pub number: i32,
     pub protocol: Option<String>,
     pub leader: Option<Name>,
-    /// Since when the group is as it is; none in records of long ago.
+    /// When the group entered its state; `None` in old record versions.
     pub since: Option<TimestampMs>,
     pub members: Vec<MemberRecord>,
 }
 
-/// A member of a generation, as it is kept.
+/// A member of a generation, as stored in the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberRecord {
     pub(super) id: Name,
@@ -55,7 +54,7 @@ pub struct MemberRecord {
     pub(super) client_host: String,
     pub(super) rebalance_timeout: Duration,
     pub(super) session_timeout: Duration,
-    /// What it said about itself under the protocol chosen.
+    /// The member's metadata for the chosen protocol.
     pub(super) metadata: Bytes,
     pub(super) assignment: Bytes,
 }
@@ -63,9 +62,9 @@ pub struct MemberRecord {
 /// A record that this version cannot read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum UnreadableRecord {
-    /// Its value has a version of later days.
+    /// The value has a newer version than this release knows.
     Version(i16),
-    /// It ends too early, or its text is none.
+    /// The record is truncated or contains an invalid string.
     Malformed,
 }
 
@@ -80,34 +79,34 @@ impl fmt::Display for UnreadableRecord {
 
 impl core::error::Error for UnreadableRecord {}
 
-/// Names the header that has the id of an offset's topic.
+/// The name of the header that holds an offset's topic id.
 pub(super) const TOPIC_ID_HEADER: &[u8] = b"topic-id";
 
 const OFFSET_KEYS: core::ops::RangeInclusive<i16> = 0..=1;
 const GROUP_KEY: i16 = 2;
-/// With an expiry of its own an offset is written as it was when clients decided on that.
+/// An offset with its own expiry time is written in the old value version in which clients set that time.
 const OFFSET_VALUE_EXPIRING: i16 = 1;
 const OFFSET_VALUE: i16 = 3;
 const GROUP_VALUE: i16 = 3;
-/// The newest version of values that is read, and the first flexible one.
+/// The newest value version that is read, and the first flexible one.
 const VALUE_FLEXIBLE: i16 = 4;
-/// Keys never are.
+/// Keys are never flexible.
 const KEY_FLEXIBLE: i16 = i16::MAX;
 
 impl Record {
-    /// The offset of a partition is forgotten.
+    /// Returns the tombstone for a partition's offset.
     pub(super) fn forget(group: &Name, topic: &str, partition: PartitionIndex) -> Self {
         Self::Offset { group: group.clone(), topic: topic.to_owned(), partition, committed: None }
     }
 
-    /// The group that it is about.
+    /// Returns the group that the record belongs to.
     pub(super) fn group(&self) -> &Name {
         match self {
             Self::Offset { group, .. } | Self::Group { group, .. } | Self::Consumer { group, .. } => group,
         }
     }
 
-    /// What it has an offset of, or the end of one.
+    /// Returns the key of an offset record or offset tombstone.
     pub(super) fn offset_place(&self) -> Option<OffsetPlace> {
         match self {
             Self::Offset { group, topic, partition, .. } => Some((group.clone(), topic.clone(), *partition)),
@@ -115,7 +114,7 @@ impl Record {
         }
     }
 
-    /// Of which topic it has an offset, if that is known.
+    /// Returns the topic id of an offset record, if it is known.
     pub(super) fn topic_id(&self) -> Option<TopicId> {
         match self {
             Self::Offset { committed: Some(committed), .. } => committed.topic_id,
@@ -123,7 +122,7 @@ impl Record {
         }
     }
 
-    /// The same record with what stands in its headers.
+    /// Adds the information from a record's headers.
     pub(super) fn with_headers<'a>(
         mut self,
         mut headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
@@ -136,7 +135,7 @@ impl Record {
         self
     }
 
-    /// The record's key, and its value if it has one.
+    /// Encodes the record's key, and its value if it has one.
     pub fn encode(&self) -> (Vec<u8>, Option<Vec<u8>>) {
         match self {
             Self::Offset { group, topic, partition, committed } => {
@@ -155,8 +154,7 @@ impl Record {
         }
     }
 
-    /// The inverse of [`encode`](Self::encode), for all versions that Kafka has written; none
-    /// for kinds that are not known here.
+    /// The inverse of [`encode`](Self::encode), for all versions that Kafka has written. Returns `None` for unknown record types.
     pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Self>, UnreadableRecord> {
         let (kind, mut key) = Reader::new(key, KEY_FLEXIBLE)?;
         if OFFSET_KEYS.contains(&kind) {
@@ -239,7 +237,7 @@ fn decode_generation(value: &[u8]) -> Result<Generation, UnreadableRecord> {
     let since = if version >= 2 { Some(value.i64()?) } else { None };
     let since = since.filter(|&since| since >= 0).map(TimestampMs);
     let count = value.count()?;
-    // No room is set aside for a number that nobody has vouched for: each member is read before it has any.
+    // The count is untrusted, so do not preallocate: each member is decoded before memory is allocated for it.
     let members = (0..count).map(|_| decode_member(version, &mut value)).collect::<Result<_, _>>()?;
     Ok(Generation { protocol_type, number, protocol, leader, since, members })
 }

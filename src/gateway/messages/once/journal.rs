@@ -1,4 +1,4 @@
-//! The internal topic in which keys outlive a restart, and through which the nodes of a cluster agree on them.
+//! The internal topic that persists idempotency keys across restarts and lets the nodes of a cluster agree on them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,33 +22,33 @@ use crate::messages::producers;
 use crate::messages::scan::{Scan, check_topic};
 use crate::problem::Problem;
 
-/// All of it has one order.
+/// A single partition gives the journal a total order.
 const PARTITION: PartitionIndex = PartitionIndex(0);
-/// Lines that are looked up at once: each takes a fetch, and many clients may come again at the same time.
+/// Maximum number of concurrent line lookups. Each needs a fetch, and many clients may retry at the same time.
 const LOOK_UPS_MAX: usize = 16;
 
-/// Where a record is: its partition, and its offset where the broker still knew it.
+/// A record's position: its partition, and its offset if the broker still knew it.
 pub(super) type Place = (u32, Option<i64>);
 
-/// Writes down what becomes of keys, and reads what other nodes have written.
+/// Records the progress of keys, and reads what other nodes have recorded.
 #[derive(Debug)]
 pub(super) struct Journal {
-    /// Which topic it is: one that is made anew has lines of its own.
+    /// The topic's id. A recreated topic has different lines.
     topic: TopicId,
     producer: Producer,
     reader: Mutex<Reader>,
     look_ups: Semaphore,
 }
 
-/// How far the journal was read.
+/// The read position in the journal.
 #[derive(Debug)]
 struct Reader {
     next: Offset,
-    /// None after it has failed: then another one goes on there.
+    /// `None` after a failure; a new scan then resumes at `next`.
     scan: Option<Scan>,
 }
 
-/// What stands in a record's value; its key is the topic's id, a slash, and the key. Fields may only be added.
+/// The value of a journal record. The record's key is the topic id, a slash, and the idempotency key. Fields may only be added.
 #[derive(Debug, Serialize, Deserialize)]
 struct Line<P> {
     fingerprint: u64,
@@ -56,14 +56,14 @@ struct Line<P> {
     producer: i64,
     epoch: i16,
     partitions: u32,
-    /// Where each record is, once that is known.
+    /// The position of each record, once known.
     places: Option<P>,
 }
 
 impl Journal {
-    /// Opens the topic, making it if it is not there. Nothing of it is read yet.
+    /// Opens the topic, creating it if needed. Reads nothing yet.
     pub(super) async fn open(client: &Client) -> Result<Self, Problem> {
-        // Whole segments are let go, so this is the least that is kept.
+        // Retention deletes whole segments, so this is the minimum that is kept.
         let retention =
             ConfigEntry { key: "retention.ms".into(), value: (2 * KEPT_FOR.as_millis()).to_string() };
         let request = CreateTopicRequest { configs: vec![retention], ..CreateTopicRequest::new(TOPIC, 1) };
@@ -77,12 +77,12 @@ impl Journal {
         Ok(Self { topic, producer, reader, look_ups: Semaphore::new(LOOK_UPS_MAX) })
     }
 
-    /// Which topic it is.
+    /// Returns the id of the journal's topic.
     pub(super) const fn topic(&self) -> TopicId {
         self.topic
     }
 
-    /// Reads all lines that are there by now, and that nobody here has read. `learn` is told the offset of those that have places.
+    /// Reads all unread lines up to the current end. `learn` gets the offset of each line that has positions.
     pub(super) async fn read_all(
         &self,
         client: &Client,
@@ -92,7 +92,7 @@ impl Journal {
         self.read_upto(client, end, learn).await
     }
 
-    /// Reads the lines before `end`, which are there, as far as nobody here has read them.
+    /// Reads the unread lines before `end`, which must exist.
     pub(super) async fn read_upto(
         &self,
         client: &Client,
@@ -104,7 +104,7 @@ impl Journal {
             let records = match reader.read_on(client, self.topic, end).await {
                 Ok(records) => records,
                 Err(problem) => {
-                    // A node that was sent no key for hours wants lines that retention has taken.
+                    // A node that saw no key for hours may need lines that retention has deleted.
                     let start = client.offset_of(TOPIC, PARTITION, Start::Beginning).await?;
                     if start <= reader.next {
                         return Err(problem);
@@ -123,7 +123,7 @@ impl Journal {
         Ok(())
     }
 
-    /// The places in a line; `None` where it is gone, or has none of that key.
+    /// Returns the positions in a line, or `None` if the line is gone or has none for this key.
     pub(super) async fn places(
         &self,
         client: &Client,
@@ -149,8 +149,7 @@ impl Journal {
         Ok(found.filter(|(found, ..)| found == key).and_then(|(.., places)| places))
     }
 
-    /// Writes down that a request is begun, or where its records are; durable when this returns. Gives the offset of the line
-    /// where the broker still knows it.
+    /// Durably records that a request has begun, or the positions of its records. Returns the line's offset if the broker still knows it.
     pub(super) async fn write(
         &self,
         key: &Key,
@@ -173,7 +172,7 @@ impl Journal {
 }
 
 impl Reader {
-    /// The next lines before `end`; none where it only went on.
+    /// Returns the next lines before `end`, or none if only the position advanced.
     async fn read_on(
         &mut self,
         client: &Client,
@@ -197,9 +196,9 @@ impl Reader {
     }
 }
 
-/// A line, and what was stored with it behind it.
+/// Fetches a line and the lines after it in its batch.
 async fn fetch(client: &Client, topic: TopicId, line: Offset) -> Result<Vec<Record>, ClientError> {
-    // Nothing further on is wanted.
+    // No later records are needed.
     let consumer = client.consumer(ConsumerConfig { prefetch_bytes_max: 1, ..ConsumerConfig::default() });
     consumer.assign(TOPIC, PARTITION, Start::Offset(line)).await?;
     check_topic(client, TOPIC, topic).await?;
@@ -209,7 +208,7 @@ async fn fetch(client: &Client, topic: TopicId, line: Offset) -> Result<Vec<Reco
     }
 }
 
-/// Where the lines begin whose keys are still known. The clock of whoever wrote them may be behind by as long as they are.
+/// Returns the offset of the first line whose key may still be valid. The writer's clock may be behind by as much as a key's lifetime.
 async fn first_that_counts(client: &Client) -> Result<Offset, ClientError> {
     let since = Start::Time(TimestampMs(now_ms() - 2 * KEPT_FOR.as_millis() as i64));
     client.offset_of(TOPIC, PARTITION, since).await

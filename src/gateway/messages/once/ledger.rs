@@ -1,4 +1,4 @@
-//! Which keys were used, for what, and where the journal says what came of it. Logic without IO.
+//! The in-memory index of idempotency keys: their requests, and the journal lines with their outcomes. Logic without IO.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,80 +6,80 @@ use std::time::Duration;
 
 use ringmain_client::{Offset, ProducerIdentity, TopicId};
 
-/// For how long a key is known.
+/// The lifetime of a key.
 pub(crate) const KEPT_FOR: Duration = Duration::from_hours(1);
-/// Memory for keys, over all topics.
+/// Memory budget for keys, across all topics.
 const BYTES_MAX: usize = 192 * 1024 * 1024;
-/// A key takes that much beside its name: two places in trees whose nodes may be half empty, and what the allocator adds.
+/// The memory of a key besides its name: two entries in trees whose nodes may be half empty, plus allocator overhead.
 const KEY_BYTES: usize = 2 * (size_of::<(Key, Entry)>() + size_of::<(i64, Key)>()) + 32;
-/// Stands for a line of a journal that is gone. Any that the next one has comes before it.
+/// Marks a line of a deleted journal. It sorts after every line of the next journal.
 pub(super) const LINE_GONE: Offset = Offset(i64::MAX);
 
-/// A key of a topic: another topic may have the same.
+/// An idempotency key, scoped to a topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key {
     pub(super) topic: TopicId,
     pub(super) name: Arc<str>,
 }
 
-/// A request whose records may be on their way.
+/// A request whose records may be in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Begun {
-    /// Of its body: the same key with another one is a mistake.
+    /// The fingerprint of the body. Reusing the key with another body is an error.
     pub(super) fingerprint: u64,
-    /// When it came; what no longer counts is forgotten by this, and records without a time have it.
+    /// When the request arrived. It determines expiry, and is the default timestamp of the records.
     pub(super) at_ms: i64,
-    /// Under which its records are sent, however often: so the broker knows them.
+    /// The producer identity for every attempt, by which the broker detects duplicates.
     pub(super) identity: ProducerIdentity,
-    /// Partitions that the topic had: each record goes to the same one again.
+    /// The topic's partition count at the time, so that a retry maps each record to the same partition.
     pub(super) partitions: u32,
 }
 
-/// What is to be done with a request.
+/// The result of claiming a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Claim {
-    /// Nobody has used its key: it is the caller's until it is [released](Ledger::release).
+    /// The key is unused. The caller owns it until it is [released](Ledger::release).
     New,
-    /// It was begun, and nobody knows how it ended: the same, but its records have to be sent as they were.
+    /// The request was begun and its outcome is unknown. The caller owns the key, and must send the records exactly as before.
     Again(Begun),
-    /// It was done; this line of the journal says where its records are.
+    /// The request is complete; this journal line has the positions of its records.
     Done(Offset),
-    /// It is under way.
+    /// The request is in progress.
     UnderWay,
-    /// Its key was used for something else.
+    /// The key was used for a different request.
     Reused,
-    /// There are too many keys; after this time there is room.
+    /// There are too many keys. Capacity frees up after this time.
     Full(Duration),
 }
 
-/// All keys of the last hour. It holds where the places of their records stand, not the places: a request may have thousands.
+/// All keys of the last hour. It stores the journal line with a request's positions, not the positions, which may number thousands.
 #[derive(Debug)]
 pub(super) struct Ledger {
     entries: BTreeMap<Key, Entry>,
-    /// When each was begun, oldest first. One that somebody is at may be missing.
+    /// Keys by start time, oldest first. A key in progress may be missing.
     ages: BTreeSet<(i64, Key)>,
-    /// When this node has heard of those whose hour is over by the clock of the node that began with them: that may be behind this one's.
-    /// They are known for an hour from then on, as long as there is room.
+    /// Keys that have expired by the clock of the node that began them, which may be behind, ordered by when this node learned of them.
+    /// They are kept for an hour from then, while there is capacity.
     late: BTreeSet<(i64, Key)>,
-    /// What all of it takes.
+    /// The memory in use.
     bytes: usize,
     bytes_max: usize,
-    /// There was no room for some that other nodes have begun: until then an unknown key may be one of them.
+    /// Until this time an unknown key may be one that another node began and that was dropped for lack of capacity.
     lacks_until_ms: i64,
-    /// The topic whose lines are meant.
+    /// The journal topic that the line offsets refer to.
     journal: Option<TopicId>,
 }
 
 #[derive(Clone, Debug)]
 struct Entry {
     fingerprint: u64,
-    /// None until the journal has the key.
+    /// `None` until the journal has the key.
     begun: Option<Begun>,
-    /// By how much later this node has heard of that than it says.
+    /// The delay between the recorded start time and when this node learned of the key.
     late_by_ms: u32,
-    /// The first line that says where its records are, once there is one.
+    /// The first journal line with the records' positions, once there is one.
     places: Option<Offset>,
-    /// Whether somebody is at it here.
+    /// Whether a request with this key is in progress on this node.
     is_under_way: bool,
 }
 
@@ -90,7 +90,7 @@ impl Default for Ledger {
 }
 
 impl Ledger {
-    /// One that takes so much memory at most.
+    /// Creates a ledger that uses at most `bytes_max` of memory.
     fn of(bytes_max: usize) -> Self {
         Self {
             entries: BTreeMap::new(),
@@ -103,7 +103,7 @@ impl Ledger {
         }
     }
 
-    /// The journal is that topic. If it was another one before, that was deleted, and its lines with it.
+    /// Sets the journal's topic. If it differs from the previous one, that topic was deleted along with its lines.
     pub(super) fn handle_opened(&mut self, journal: TopicId) {
         let former = self.journal.replace(journal);
         if former.is_some_and(|former| former != journal) {
@@ -112,9 +112,9 @@ impl Ledger {
         }
     }
 
-    /// The key as it was sent before: some clients put it in quotes, as the draft of its standard has it, and others do not.
+    /// Returns the key in the form in which it was first sent. Some clients quote it, as the draft standard specifies, and others do not.
     pub(super) fn as_known(&self, key: Key) -> Key {
-        // Whose it is may stand behind it.
+        // The user name may follow the key.
         let (name, whose) = key.name.split_at(key.name.find(' ').unwrap_or(key.name.len()));
         let bare = name.strip_prefix('"').and_then(|name| name.strip_suffix('"'));
         let other = bare.map_or_else(|| format!("\"{name}\"{whose}"), |bare| format!("{bare}{whose}"));
@@ -122,7 +122,7 @@ impl Ledger {
         if !self.entries.contains_key(&key) && self.entries.contains_key(&other) { other } else { key }
     }
 
-    /// Somebody comes with a key.
+    /// Claims a key for a request.
     pub(super) fn claim(&mut self, now_ms: i64, key: &Key, fingerprint: u64) -> Claim {
         self.forget_old(now_ms);
         match self.entries.get_mut(key) {
@@ -146,8 +146,8 @@ impl Ledger {
         }
     }
 
-    /// The journal says that a request was begun, and done if that line has its `places`. Lines come in the order of the
-    /// journal, which is the same for all nodes: of several that begin with a key the first one has it.
+    /// Applies a journal line: the request was begun, and is complete if the line has `places`. All nodes see lines in the same order, and
+    /// the first line that begins a key wins.
     pub(super) fn learn(&mut self, now_ms: i64, key: Key, begun: Begun, places: Option<Offset>) {
         self.forget_old(now_ms);
         let late_by_ms = u32::try_from(now_ms.saturating_sub(begun.at_ms).max(0)).unwrap_or(u32::MAX);
@@ -179,19 +179,19 @@ impl Ledger {
         self.ages.insert((begun.at_ms, key));
     }
 
-    /// What the journal says of a key, and in which line it has the places.
+    /// Returns the journal's record of a key, and the line with its positions.
     pub(super) fn known(&self, key: &Key) -> Option<(Begun, Option<Offset>)> {
         let entry = self.entries.get(key)?;
         Some((entry.begun?, entry.places))
     }
 
-    /// Nobody is at it here any more; that line has its `places`, if they are known.
+    /// Releases a key that was in progress on this node. `places` is the line with its positions, if known.
     pub(super) fn release(&mut self, key: &Key, places: Option<Offset>) {
         let Some(entry) = self.entries.get_mut(key) else { return };
         entry.is_under_way = false;
         entry.note_places(places);
         match entry.begun {
-            // It may have become old meanwhile.
+            // The key may have expired meanwhile.
             Some(begun) => {
                 self.ages.insert((begun.at_ms, key.clone()));
             }
@@ -199,7 +199,7 @@ impl Ledger {
         }
     }
 
-    /// How long it takes until there is room for one more, if there is none.
+    /// Returns how long until another key fits, or `None` if it fits now.
     fn full_for(&self, now_ms: i64, key: &Key) -> Option<Duration> {
         let is_full = self.bytes + bytes_of(key) > self.fullness();
         let oldest = self.ages.first().map_or(now_ms, |(at_ms, _)| *at_ms);
@@ -208,12 +208,12 @@ impl Ledger {
         u64::try_from(left).ok().filter(|&left| left > 0).map(Duration::from_millis)
     }
 
-    /// So much memory new keys may take here. The rest is for what other nodes begin before they hear that there are too many.
+    /// Returns the memory limit for new local keys. The rest is for keys that other nodes begin before they learn that there are too many.
     fn fullness(&self) -> usize {
         self.bytes_max / 16 * 15
     }
 
-    /// Whether one more fits into `bytes_max`. Those whose hour is over by another clock make way.
+    /// Returns whether another key fits in `bytes_max`, after evicting keys that have expired by another node's clock.
     fn make_room(&mut self, key: &Key, bytes_max: usize) -> bool {
         while self.bytes + bytes_of(key) > bytes_max
             && let Some((_, late)) = self.late.pop_first()
@@ -242,7 +242,7 @@ impl Ledger {
         }
     }
 
-    /// One that somebody is at goes after its release.
+    /// Removes a key. A key in progress is removed after its release.
     fn forget(&mut self, key: &Key) {
         if self.entries.get(key).is_some_and(|entry| !entry.is_under_way) {
             self.remove(key);
@@ -271,18 +271,18 @@ impl Ledger {
 }
 
 impl Entry {
-    /// When this node has heard that it was `begun`, and no sooner than that says.
+    /// Returns when this node learned of the request, but no earlier than the time in `begun`.
     fn heard_ms(&self, begun: &Begun) -> i64 {
         begun.at_ms.saturating_add(self.late_by_ms.into())
     }
 
-    /// A line has the places. Of several the first one counts, so that all nodes give the same answer.
+    /// Records a line with the positions. The first such line wins, so that all nodes respond alike.
     fn note_places(&mut self, line: Option<Offset>) {
         self.places = self.places.into_iter().chain(line).min();
     }
 }
 
-/// Memory that a key takes.
+/// Returns the memory that a key takes.
 fn bytes_of(key: &Key) -> usize {
     KEY_BYTES + key.name.len()
 }

@@ -1,7 +1,7 @@
-//! `Idempotency-Key`: a request that is sent again is carried out once, also over a restart, and by whichever node of a cluster.
+//! Implements `Idempotency-Key`: a repeated request is executed once, even across restarts and across the nodes of a cluster.
 //!
-//! Before its records leave, it is written down under which producer id they do. Whoever comes again with the key sends them
-//! under the same one, in the same batches, and the broker itself tells what it has stored already.
+//! Before a request's records are sent, their producer id is recorded. A retry with the same key sends them under that id and in the same
+//! batches, and the broker reports what it has already stored.
 
 mod journal;
 mod ledger;
@@ -22,51 +22,51 @@ use super::producers::{self, Outcomes};
 use crate::clock::now_ms;
 use crate::problem::Problem;
 
-/// Longest key.
+/// Maximum length of a key.
 const KEY_BYTES_MAX: usize = 255;
-/// When to come again for the answer to a request that is under way.
+/// The retry delay for a request whose key is in progress.
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
 
-/// Keys of requests, and what became of them.
+/// The idempotency keys of requests, and their outcomes.
 #[derive(Debug, Default)]
 pub(crate) struct Once {
-    /// Read when the first key comes; none, too, after its topic was deleted.
+    /// Opened when the first key arrives. Reset to `None` after its topic is deleted.
     journal: tokio::sync::Mutex<Option<Arc<Journal>>>,
     ledger: Mutex<Ledger>,
-    /// Producer ids whose records all have their outcome.
+    /// Reusable producer ids, with no records in flight.
     identities: Mutex<Vec<ProducerIdentity>>,
 }
 
-/// How a request with a key stands before its records are sent.
+/// The state of a request with a key before its records are sent.
 #[derive(Debug)]
 enum Standing {
-    /// They go under a producer id that this node has chosen.
+    /// The records will use a producer id that this node has chosen.
     Ours(Begun),
-    /// They may have been sent under this one, by another node or before a restart.
+    /// The records may already have been sent under this id, by another node or before a restart.
     Begun(Begun),
-    /// They are there; this line of the journal says where.
+    /// The records are stored; this journal line has their positions.
     Done(Offset),
 }
 
-/// What became of a request.
+/// The outcome of a request.
 #[derive(Debug)]
 pub(super) enum Answered {
-    /// Its records were sent.
+    /// The records were sent now.
     Now(Outcomes),
-    /// They had been, and lie there.
+    /// The records were stored earlier, at these positions.
     Before(Vec<Place>),
 }
 
-/// As whom the broker is asked.
+/// The clients for the node's and the caller's identities.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Clients<'a> {
-    /// For the journal, which is the node's own.
+    /// For the journal, which belongs to the node.
     pub(super) node: &'a Client,
     /// For the records.
     pub(super) caller: &'a Client,
 }
 
-/// What a key is known by. Users do not meet each other's: no key has the space behind which a name follows.
+/// Returns the internal name of a key. Keys of different users cannot collide: the user name follows a space, which no key contains.
 pub(super) fn name_of(key: String, user: Option<&str>) -> String {
     match user {
         Some(user) => format!("{key} {user}"),
@@ -74,7 +74,7 @@ pub(super) fn name_of(key: String, user: Option<&str>) -> String {
     }
 }
 
-/// A key is visible ASCII, as other headers are.
+/// Checks that a key is visible ASCII, like other headers.
 pub(super) fn check_key(key: &str) -> Result<(), Problem> {
     if (1..=KEY_BYTES_MAX).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Ok(());
@@ -83,7 +83,7 @@ pub(super) fn check_key(key: &str) -> Result<(), Problem> {
 }
 
 impl Once {
-    /// Produces records, unless a request with this key has done so.
+    /// Produces records, unless a request with this key has already done so.
     pub(super) async fn produce(
         &self,
         clients: Clients<'_>,
@@ -92,7 +92,7 @@ impl Once {
         fingerprint: u64,
         records: &mut [NewRecord],
     ) -> Result<Answered, Problem> {
-        // Its id is part of the key, and somebody may have made it anew.
+        // The topic id is part of the key, and the topic may have been recreated.
         let known = clients.caller.refreshed_topic(topic).await?;
         // The journal is written with the node's rights, so the caller's are checked first: refused requests must not fill it.
         clients.caller.check_write(known.id).await?;
@@ -119,7 +119,7 @@ impl Once {
         }
     }
 
-    /// Sends the records of a key that is claimed here, unless they are there, and releases it.
+    /// Sends the records of a key claimed by this node, unless they are already stored, and releases the key.
     async fn send(
         &self,
         Clients { node, caller }: Clients<'_>,
@@ -139,14 +139,14 @@ impl Once {
         };
         place(records, &begun, &key.name);
         let config = ProducerConfig {
-            // The size of batches alone decides where one ends, so that they are the same each time.
+            // Only size may end a batch, so that every attempt produces the same batches.
             linger: Duration::from_hours(1),
             ..producers::config()
         };
         let producer = caller.resume_producer(config, begun.identity);
         let outcomes = producers::produce(&producer, topic, records).await;
         if outcomes.iter().any(is_fenced) {
-            // Whoever began with the key has finished meanwhile, and uses the producer id for another one.
+            // The request that began with this key has finished meanwhile, and its producer id is used for another key.
             let read = self.read_all(node, journal).await;
             let known = self.ledger().known(key);
             self.ledger().release(key, None);
@@ -163,15 +163,17 @@ impl Once {
                         self.reuse(begun.identity);
                     }
                 }
-                // It is found out again by sending under the same producer id, which is used for nothing else then.
-                Err(error) => tracing::debug!(%error, "where records of a key are was not written down"),
+                // A retry recovers the positions by sending under the same producer id, which is therefore not reused.
+                Err(error) => {
+                    tracing::debug!(%error, "cannot record the positions of an idempotency key's records")
+                }
             }
         }
         self.ledger().release(key, line);
         Ok(Answered::Now(outcomes))
     }
 
-    /// The journal, with all that it says learnt.
+    /// Returns the journal, opening and loading it if needed.
     async fn journal(&self, client: &Client) -> Result<Arc<Journal>, Problem> {
         let mut open = self.journal.lock().await;
         if let Some(journal) = &*open {
@@ -184,8 +186,8 @@ impl Once {
         Ok(journal)
     }
 
-    /// Why a request could not be looked after. Where its journal is gone, as after somebody has deleted all topics, the next one
-    /// makes another; where that has just been made, not all nodes know it yet. Neither is the fault of who asks.
+    /// Maps a journal failure to the error for the client. If the journal's topic was deleted, the next request recreates it; if it was
+    /// just created, not all nodes know it yet. Neither is the client's fault.
     async fn reconsider(&self, problem: Problem) -> Problem {
         if !problem.is(ErrorCode::UnknownTopicOrPartition) {
             return problem;
@@ -194,13 +196,13 @@ impl Once {
         Problem::unavailable("the topic that keeps the keys of requests is being made; send it again")
     }
 
-    /// Learns what the journal says that nobody here has read.
+    /// Loads the journal lines that this node has not read yet.
     async fn read_all(&self, client: &Client, journal: &Journal) -> Result<(), Problem> {
         journal.read_all(client, |key, begun, line| self.ledger().learn(now_ms(), key, begun, line)).await
     }
 
-    /// Writes down under which producer id the records of a new key will be sent, and looks whether another node was faster.
-    /// Of a key that was begun before it looks how far that has come.
+    /// Records the producer id for a new key, and checks whether another node claimed the key first. For a key that was begun earlier,
+    /// checks its progress.
     async fn begin(
         &self,
         client: &Client,
@@ -230,7 +232,8 @@ impl Once {
         }
         let known = self.ledger().known(key);
         let Some((begun, line)) = known else {
-            // What was written is not read: another node has made the topic anew, and this one's reader stands in the former.
+            // The written line was not read back: another node has recreated the topic, and this node's reader is still on the previous
+            // one.
             *self.journal.lock().await = None;
             return Err(Problem::unavailable("keys of requests cannot be read now"));
         };
@@ -246,7 +249,7 @@ impl Once {
         Ok(line.map_or(Standing::Begun(begun), Standing::Done))
     }
 
-    /// Keeps a producer id for another request. Whoever still sends as it did before is refused from then on.
+    /// Keeps a producer id for another request, with a new epoch that fences any earlier sender.
     fn reuse(&self, identity: ProducerIdentity) {
         self.identities.lock().unwrap_or_else(PoisonError::into_inner).extend(identity.next());
     }
@@ -256,21 +259,21 @@ impl Once {
     }
 }
 
-/// Whether the broker has taken records of a later producer with the same id.
+/// Returns whether the broker has accepted records from a later producer with the same id.
 fn is_fenced(outcome: &Result<Delivered, ClientError>) -> bool {
     outcome.as_ref().is_err_and(|error| error.code() == ErrorCode::ProducerFenced)
 }
 
-/// Where a record is, if it was stored.
+/// Returns a record's position, if it was stored.
 fn place_of(outcome: &Result<Delivered, ClientError>) -> Option<Place> {
     let delivered = outcome.as_ref().ok()?;
     Some((delivered.partition.get(), delivered.offset.map(|offset| offset.get())))
 }
 
-/// Answers what was answered before: the places that a line of the journal has.
+/// Replays the earlier response: the positions in a journal line.
 ///
 /// # Errors
-/// When they cannot be read, or are not known any more.
+/// Returns an error if the positions cannot be read or are no longer known.
 async fn before(
     client: &Client,
     journal: &Journal,
@@ -288,7 +291,7 @@ async fn before(
     })
 }
 
-/// Gives each record the partition and the time that it had, or would have had, the first time.
+/// Gives each record the partition and timestamp that it had, or would have had, on the first attempt.
 fn place(records: &mut [NewRecord], begun: &Begun, name: &str) {
     let together = partition_for_key(name.as_bytes(), begun.partitions);
     for record in records {

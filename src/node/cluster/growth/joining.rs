@@ -1,5 +1,5 @@
-//! Nodes come and go. One that wants to be a member asks any other before it starts to serve; one that is alone founds a cluster for that.
-//! One that has been decommissioned serves nothing any more.
+//! Handles nodes that join and leave. A new node sends a join request to any member before it starts serving; a standalone node that
+//! receives one founds a cluster. A decommissioned node stops serving.
 
 use core::time::Duration;
 
@@ -20,7 +20,7 @@ use crate::host::mail::Mail;
 use crate::host::requests::Waiting;
 use crate::peer::{Applicant, Links, copy_of, ip_of};
 
-/// What people are told.
+/// The message for operators.
 const DISMISSED: &str =
     "this node has been decommissioned, and serves nothing: stop it; its data directory is no longer needed";
 
@@ -30,16 +30,16 @@ pub const DISK_LOST: &str = "claimed as ";
 /// A single node that has had topics for this long is in use, and a claim no longer stops it.
 const ESTABLISHED_AFTER: Duration = Duration::from_secs(3_600);
 
-/// Somebody who waits until the controller has decided.
+/// An applicant that waits for the controller's decision.
 #[derive(Debug)]
 pub(crate) struct Admitting {
     connection: ConnectionId,
     disk: u64,
 }
 
-/// What becomes of an application.
+/// The outcome of a valid join request.
 enum Verdict {
-    /// It is that member, with the same disk or another one.
+    /// The applicant is this existing member, with the same disk or a new one.
     Member(NodeId),
     /// The controller has to decide.
     New,
@@ -73,11 +73,11 @@ impl ShardHost {
         }
     }
 
-    /// On shard 0: answers who has asked to be a member, or asks the controller.
+    /// On shard 0: responds to join requests, or passes them to the controller.
     pub(super) fn poll_applicants(&mut self, now: Now, effects: &mut Effects<Mail>) {
         while let Some(applicant) = self.state.links.as_mut().and_then(|links| links.poll_applicant()) {
             let (connection, disk) = (applicant.connection, copy_of(applicant.application.disk));
-            // Nodes on other hosts would look for it on their own.
+            // Nodes on other hosts would interpret a loopback address as their own.
             let is_loopback = ip_of(&self.state.growth.site.host).is_some_and(|host| host.is_loopback());
             if self.state.growth.site.host.is_empty() || is_loopback {
                 self.state.growth.site.host.clone_from(&applicant.reached_at);
@@ -128,18 +128,18 @@ impl ShardHost {
         if let Some(member) = members.iter().find(|member| member.copy == disk) {
             return Ok(Verdict::Member(member.node));
         }
-        // Its disk was replaced. That needs no controller, which there may not be before it is back.
+        // A member's disk was replaced. That needs no controller, and there may be none until the member is back.
         let Some(node) = wanted.filter(|node| self.state.catalog.is_member(*node)) else {
             return Ok(Verdict::New);
         };
         if self.state.cluster.as_ref().is_some_and(|cluster| cluster.replicas.is_heard(node)) {
-            // It may have been wiped a moment ago.
+            // The node may have been wiped a moment ago.
             return in_use(node).map_err(|(_, words)| (Reason::NotYet, words));
         }
         Ok(Verdict::Member(node))
     }
 
-    /// This shard of a node that was alone takes its part in a cluster.
+    /// Activates the cluster state on this shard of a previously standalone node.
     pub(super) fn wake_cluster(&mut self, now: Mono) {
         if let Some(cluster) = self.state.growth.dormant.take() {
             self.state.cluster = Some(*cluster);
@@ -147,7 +147,7 @@ impl ShardHost {
         }
     }
 
-    /// On shard 0: finds out that this node is no member any more, by the metadata or because others say so.
+    /// On shard 0: detects that this node is no longer a member, from the metadata or from its peers.
     pub(super) fn look_for_dismissal(&mut self, effects: &mut Effects<Mail>) {
         let Some(me) = self.state.cluster.as_ref().map(|cluster| cluster.me) else { return };
         let is_former = self.state.catalog.layout().former().get(&me.node) == Some(&me.copy);
@@ -176,7 +176,7 @@ impl ShardState {
         }
     }
 
-    /// The controller has decided, and that is applied here.
+    /// Responds to an applicant once the controller's decision has been applied here.
     pub(crate) fn handle_admission(
         &mut self,
         admitting: &Admitting,
@@ -220,7 +220,7 @@ impl ShardState {
         self.links.iter_mut().for_each(|links| links.turn_down(connection, reason, words.clone(), effects));
     }
 
-    /// What people are told of a node that has been decommissioned.
+    /// Returns the message for operators if this node has been decommissioned.
     pub(in crate::cluster) fn dismissed_problem(&self) -> Option<String> {
         self.growth.is_dismissed.then(|| DISMISSED.to_owned())
     }

@@ -43,71 +43,71 @@ use progress::Progress;
 use relocation::Relocation;
 use steward::Steward;
 
-/// Between two looks at moves. A node in a cluster takes a turn so often in any case.
+/// Interval between two checks of the moves. A node in a cluster runs an iteration at least this often anyway.
 const LOOKED_AT_EVERY: Duration = Duration::from_millis(90);
-/// Between two that take longer.
+/// Interval between two of the more expensive checks.
 const COUNTED_EVERY: Duration = Duration::from_secs(1);
 
-/// One shard's part in that.
+/// One shard's state for membership changes and partition moves.
 #[derive(Debug, Default)]
 pub(crate) struct Growth {
-    /// Where this node is, as far as it knows.
+    /// This node's address and rack, as far as it knows them.
     pub(crate) site: Site,
-    /// Of a node that is alone: its part in the cluster that it founds when another one asks to join.
+    /// On a standalone node: its state for the cluster that it founds when another node asks to join.
     pub(crate) dormant: Option<Box<Cluster>>,
-    /// The data directory was unused at the start, so a cluster that claims this node stops it.
+    /// The data directory was unused at startup, so a cluster that claims this node stops it.
     pub(crate) is_directory_new: bool,
     /// When that directory got its first topic.
     in_use_since: Option<Mono>,
-    /// People have been told that a cluster takes this node, which is alone, for its member.
+    /// This standalone node has reported that a cluster claims it as a member.
     pub(super) is_claim_told: bool,
     /// The cluster has decommissioned this node.
     is_dismissed: bool,
     relocation: Relocation,
-    /// On shard 0.
+    /// Used on shard 0 only.
     progress: Progress,
-    /// On shard 0.
+    /// Used on shard 0 only.
     steward: Steward,
     lagging: Lagging,
-    /// Kafka clients that wait for other leaders.
+    /// Kafka clients that wait for the leader elections they requested.
     pub(crate) electing: Vec<Electing>,
     looked_at: Mono,
     counted_at: Mono,
 }
 
-/// What shards tell each other of it.
+/// A message between shards about cluster changes.
 #[derive(Debug)]
 pub enum GrowthPost {
-    /// From shard 0: this node, which was alone, founds a cluster.
+    /// From shard 0: this standalone node founds a cluster.
     Found,
-    /// From shard 0: the next start of this node knows the layout up to this edition.
+    /// From shard 0: the layout up to this edition survives a restart of this node.
     Durable(u64),
     /// From shard 0: the cluster has decommissioned this node.
     Dismissed,
-    /// To shard 0: how moves stand that the sender leads.
+    /// To shard 0: the progress of the moves that the sender leads.
     Moves(Vec<MoveReport>),
-    /// The first copies of these partitions of the receiver are to lead.
+    /// The preferred replicas of these partitions of the receiver are to become leaders.
     GiveWay(Vec<PartitionId>),
-    /// Copies of what the sender leads that are not in sync, and no others.
+    /// All out-of-sync replicas of the partitions that the sender leads.
     Lagging(BTreeSet<(PartitionId, NodeId)>),
-    /// To shard 0: people accept that disks are lost for good.
+    /// To shard 0: an operator accepts that disks are permanently lost.
     AcceptLoss,
 }
 
 impl Growth {
-    /// Of a shard that starts with this catalog.
+    /// Creates the state for a shard that starts with this catalog.
     pub(crate) fn new(catalog: &Catalog) -> Self {
         Self { relocation: Relocation::new(catalog.layout().edition()), ..Self::default() }
     }
 
-    /// At once, if there are copies to be seen to.
+    /// Returns an immediate deadline if replicas are waiting to be added or removed.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         self.relocation.deadline()
     }
 }
 
 impl ShardHost {
-    /// What there is to do in a turn, behind what the cluster has applied.
+    /// Runs this module's work for an iteration, after the cluster has applied its metadata.
     pub(crate) fn poll_growth(&mut self, now: Now, effects: &mut Effects<Mail>) {
         self.poll_claim(now.mono, effects);
         self.state.poll_name();
@@ -136,7 +136,7 @@ impl ShardHost {
         }
     }
 
-    /// The catalog has followed a change of the layout, which concerns these partitions.
+    /// Acts on a layout change that the catalog has applied, and that affects the `concerned` partitions.
     pub(crate) fn follow_layout(
         &mut self,
         change: &LayoutChange,
@@ -169,7 +169,7 @@ impl ShardHost {
             .for_each(|to| self.post_growth(to, line()));
     }
 
-    /// Another shard of this node says something.
+    /// Handles a message from another shard of this node.
     pub(crate) fn handle_growth_post(
         &mut self,
         now: Mono,
@@ -188,7 +188,7 @@ impl ShardHost {
         }
     }
 
-    /// Asks the leaders of these partitions, wherever they are, to let their first copies lead.
+    /// Asks the leaders of these partitions, on any node, to hand leadership to the preferred replicas.
     pub(crate) fn ask_to_give_way(&mut self, partitions: &[PartitionId]) {
         let mut asked = BTreeMap::<Peer, Vec<PartitionId>>::new();
         for &id in partitions {
@@ -202,7 +202,7 @@ impl ShardHost {
         }
         for (leader, partitions) in asked {
             if leader.node != self.state.identity.node {
-                // Who waits is told after a while that nothing has come of it.
+                // If this is lost, the waiting request times out.
                 self.send_to_any(leader, None, encode(Kind::GiveWay, &GiveWay { partitions }, []));
             } else if leader.shard == self.state.identity.shard {
                 self.state.give_way(partitions);
@@ -214,7 +214,7 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// Other nodes are talked to as the metadata has them.
+    /// Updates the peer links to the membership in the metadata.
     pub(crate) fn follow_members(&mut self, effects: &mut Effects<Mail>) {
         let Some(links) = self.links.as_mut().filter(|_| self.catalog.has_layout()) else { return };
         let now = self.cluster.as_ref().map_or(Mono::default(), |cluster| cluster.now);
@@ -224,7 +224,7 @@ impl ShardState {
         links.follow(now, layout.sites().map(address), layout.former(), effects);
     }
 
-    /// Nothing is remembered of a node that has left: its number may come back.
+    /// Forgets everything about a node that has left, since its ID may be reused.
     fn forget_node(&mut self, node: NodeId) {
         self.growth.steward.forget(node);
         if let Some(cluster) = &mut self.cluster {
@@ -234,7 +234,7 @@ impl ShardState {
         }
     }
 
-    /// The log of each node says who has come and gone, unless that is history which it only learns now.
+    /// Logs membership changes on each node, except for historical ones that it is only catching up on.
     fn tell_of_layout(&self, change: &LayoutChange) {
         if self.identity.shard != ShardId(0) || self.may_lack_topics() {
             return;
@@ -250,7 +250,7 @@ impl ShardState {
         }
     }
 
-    /// The first shards of other nodes that understand what is said here.
+    /// Returns the connected first shards of the other nodes that support layout messages.
     fn first_shards(&self) -> Vec<Peer> {
         let Some(links) = &self.links else { return Vec::new() };
         let mut peers = links.connected();
@@ -258,7 +258,7 @@ impl ShardState {
         peers
     }
 
-    /// Another node asks for that.
+    /// Handles another node's request to hand leadership to the preferred replicas.
     pub(super) fn handle_give_way(&mut self, frame: &PeerFrame<'_>) {
         if let Ok(GiveWay { partitions }) = frame::decode(frame.body) {
             self.give_way(partitions);

@@ -1,5 +1,5 @@
-//! Which copy serves a reader in another rack than the leader's (KIP-392): only one that is in sync. The shard that leads a partition knows
-//! that, and tells the others, for any of them may be asked.
+//! Chooses the replica for a reader in a different rack than the leader (KIP-392); it must be in sync. Only the shard that leads a
+//! partition knows that, and it notifies the others, since any of them may get the request.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use super::GrowthPost;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 
-/// Copies of what this node leads that are not in sync, by the shard that does.
+/// The out-of-sync replicas of the partitions that this node leads, by leading shard.
 #[derive(Debug, Default)]
 pub(super) struct Lagging(BTreeMap<ShardId, BTreeSet<(PartitionId, NodeId)>>);
 
@@ -33,7 +33,7 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// The nodes in a rack whose copies of a partition that is led on this node are in sync, and stay where they are.
+    /// Returns the nodes in `rack` with an in-sync replica of a partition that this node leads; none while the partition is moving.
     pub(crate) fn copies_in_rack<'a>(
         &'a self,
         id: PartitionId,

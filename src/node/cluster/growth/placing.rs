@@ -11,7 +11,7 @@ use tracing::warn;
 use crate::cluster::founding::named;
 use crate::host::ShardHost;
 
-/// Called before the controller logs `change`. If that creates partitions, the log first gets the nodes that they are to avoid.
+/// Called before the controller logs `change`. If it creates partitions, first logs the nodes that they are to avoid.
 pub(crate) fn log_unavailable_nodes(host: &mut ShardHost, change: &Change) {
     let replicas = match change {
         Change::CreateTopic { replication_factor, .. } => usize::from(*replication_factor),
@@ -20,7 +20,7 @@ pub(crate) fn log_unavailable_nodes(host: &mut ShardHost, change: &Change) {
         }
         _ => return,
     };
-    // Where every node gets a replica there is no choice, and the preferred leaders stay evenly spread.
+    // If every node gets a replica, there is no choice, and the preferred leaders stay evenly spread.
     let has_choice = replicas < host.state.catalog.staying().count();
     let unavailable: Vec<NodeId> =
         host.state.catalog.staying().filter(|&node| has_choice && !host.state.takes_copies(node)).collect();
@@ -38,7 +38,7 @@ pub(crate) fn log_unavailable_nodes(host: &mut ShardHost, change: &Change) {
     }
 }
 
-/// Logs the protocol versions of members where they have changed, for a later controller that has not heard all of them.
+/// Logs the members' protocol versions that have changed, for a later controller that has not heard from all of them.
 pub(super) fn log_protocol_versions(host: &mut ShardHost) {
     let is_free =
         host.state.is_controller() && host.state.cluster.as_ref().is_some_and(|cluster| !cluster.is_changing);

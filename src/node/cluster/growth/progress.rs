@@ -1,5 +1,5 @@
-//! How moves stand. Only leaders know: they tell the controller at once when it has something to do, and every node once a second, so that
-//! people may ask any.
+//! Tracks the progress of partition moves. Only leaders know it: they report to the controller immediately when it has to act, and to every
+//! node once a second, so that operators can query any node.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
@@ -16,27 +16,27 @@ use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::peer::{Kind, PeerFrame, encode};
 
-/// Reports in one frame.
+/// Maximum number of reports per frame.
 const REPORTS_MAX: usize = 4_096;
-/// What no leader has repeated for so long is not known any more.
+/// A report expires unless a leader repeats it within this time.
 const VALID_FOR: Duration = Duration::from_secs(5);
-/// How fast moves get on is judged over so long a time,
+/// The window over which the rate of progress is measured.
 const JUDGED_OVER: Duration = Duration::from_secs(10);
-/// and over no less than that.
+/// The minimum time span for a measurement.
 const JUDGED_AFTER: Duration = Duration::from_secs(2);
 
-/// What a node has heard of moves.
+/// The progress reports that a node has received.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     reports: BTreeMap<PartitionId, (Mono, MoveReport)>,
-    /// By so many bytes what was left has shrunk, since the start.
+    /// The total decrease in remaining bytes since startup.
     gained: i64,
-    /// The same at some times since something is left.
+    /// Samples of `gained` since there have been bytes left to move.
     history: VecDeque<(Mono, i64)>,
 }
 
 impl Progress {
-    /// Leaders have told this.
+    /// Records reports from leaders.
     pub(super) fn hear(&mut self, now: Mono, reports: Vec<MoveReport>) {
         for mut report in reports {
             let before = self.of(report.partition).filter(|before| before.serial == report.serial);
@@ -53,7 +53,7 @@ impl Progress {
         }
     }
 
-    /// Time has passed, and moves may be over.
+    /// Drops the reports that have expired or whose moves have ended, and samples the progress.
     pub(super) fn look(&mut self, now: Mono, catalog: &Catalog) {
         self.reports.retain(|&id, (heard, report)| {
             let is_of_now = catalog.placed(id).is_some_and(|placed| {
@@ -82,12 +82,12 @@ impl Progress {
         self.reports.values().map(|(_, report)| report)
     }
 
-    /// Bytes that new copies lack, as far as that was told.
+    /// Returns the bytes that new replicas still lack, as far as reported.
     pub(super) fn bytes_left(&self) -> u64 {
         self.reports().filter_map(|report| report.bytes_left).fold(0, u64::saturating_add)
     }
 
-    /// By how many bytes a second that has shrunk lately, and whether that is judged over the whole time.
+    /// Returns the recent decrease in remaining bytes per second, and whether it was measured over the full window.
     fn judged(&self) -> Option<(i64, bool)> {
         let (&(from, before), &(until, gained)) = (self.history.front()?, self.history.back()?);
         let span = Some(until.since(from)).filter(|span| *span >= JUDGED_AFTER)?;
@@ -95,12 +95,12 @@ impl Progress {
         Some((i64::try_from(per_second).unwrap_or(0), span >= JUDGED_OVER))
     }
 
-    /// By how many bytes a second what is left has shrunk lately.
+    /// Returns the recent decrease in remaining bytes per second.
     pub(super) fn gain(&self) -> Option<i64> {
         self.judged().map(|(gain, _)| gain)
     }
 
-    /// Whether new records have come faster than they were copied for a long time, although all nodes are there.
+    /// Whether new records have arrived faster than they were copied over the full window, although all nodes are available.
     pub(super) fn never_ends(&self) -> bool {
         self.judged().is_some_and(|(gain, is_long)| is_long && gain < 0)
             && self.reports().all(|report| report.waits_for.is_empty())
@@ -108,7 +108,7 @@ impl Progress {
 }
 
 impl ShardHost {
-    /// Tells of moves that are led here: where the controller has something to do, or of all.
+    /// Reports the moves that this shard leads: those that need the controller, or all if `of_all`.
     pub(super) fn tell_moves(&mut self, of_all: bool) {
         let Some(cluster) = &self.state.cluster else { return };
         let report = |MoveStatus { partition, serial, epoch, stage, waits_for }| {
@@ -132,7 +132,7 @@ impl ShardHost {
         for some in reports.chunks(REPORTS_MAX) {
             let frame = encode(Kind::Moves, &Moves { reports: some.to_vec() }, []);
             for &peer in &peers {
-                // Said again with the next look.
+                // If this is lost, the next check resends it.
                 let _ = links.send(peer, frame.clone());
             }
         }
@@ -145,7 +145,7 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// On shard 0: a shard of another node does.
+    /// On shard 0: handles the move reports of another node's shard.
     pub(in crate::cluster) fn handle_moves(&mut self, now: Mono, frame: &PeerFrame<'_>) {
         if let Ok(Moves { reports }) = frame::decode(frame.body) {
             self.growth.progress.hear(now, reports);

@@ -1,4 +1,5 @@
-//! `cluster recover`: people are told what it costs to go on without [lost disks](crate::cluster::loss), and all nodes accept it at once.
+//! `cluster recover`: reports what continuing without [lost disks](crate::cluster::loss) costs, and makes all nodes accept the loss at
+//! once.
 
 use ringmain_metadata::layout::deciding;
 use ringmain_shard::partition::Partition;
@@ -16,10 +17,10 @@ use crate::host::components::ShardState;
 use crate::peer::{Kind, encode};
 
 impl ShardHost {
-    /// People accept the loss for the cluster of this name.
+    /// Accepts the loss on behalf of an operator, for the cluster with this ID.
     ///
     /// # Errors
-    /// Why nothing is given up.
+    /// Returns the reason why nothing is abandoned.
     pub(crate) fn accept_loss(&mut self, cluster_id: [u8; 16]) -> Result<(), String> {
         if self.state.catalog.cluster() != Some(cluster_id) {
             let name = uuid::Uuid::from_bytes(cluster_id);
@@ -46,7 +47,8 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// Copies of this shard without a leader; shard 0 says the rest, and speaks of partitions that have no copy on this node.
+    /// Describes this shard's leaderless replicas. Shard 0 supplies the remaining fields, and the partitions without a replica on this
+    /// node.
     pub(crate) fn describe_loss(&self) -> RecoverResponse {
         let (emptied, away) = (self.replaced_members(), self.members_away());
         let is_first = self.identity.shard == ShardId(0);
@@ -55,7 +57,7 @@ impl ShardState {
             if self.catalog.has_copy(self.identity.node, id) {
                 self.owner(id) == self.identity.shard && is_replicated && leader.is_none()
             } else if is_replicated {
-                // Nobody says that a leader is gone with all its followers.
+                // The loss of a leader together with all its followers is never announced.
                 is_first && leader.is_none_or(|node| emptied.contains(&node))
             } else {
                 is_first
@@ -97,7 +99,8 @@ impl ShardState {
         }
     }
 
-    /// As the controller: the metadata is about to name these disks. Nobody is asked about a partition whose only copy was on one before.
+    /// On the controller, before the metadata records these disks: logs the partitions whose only replica was on a replaced disk. Their
+    /// loss needs no confirmation.
     pub(in crate::cluster) fn tell_of_lost_only_copies(&self, members: &[ReplicaId]) {
         let is_replaced = |member: &&ReplicaId| {
             self.catalog.members().iter().any(|known| known.node == member.node && known != *member)
@@ -108,7 +111,7 @@ impl ShardState {
             let lost: Vec<PartitionId> = self.catalog.partitions().filter(is_lost).collect();
             if !lost.is_empty() {
                 warn!(
-                    "node {node} has a new disk, and the one before had the only copy of {}: these begin empty at offset 0; set \
+                    "node {node} has a new disk, and the previous one had the only replica of {}: these begin empty at offset 0; set \
                      consumer groups back there with `ringmain group seek`, or they pass over new records",
                     deciding::named(&self.catalog, &lost)
                 );
@@ -122,24 +125,24 @@ impl ShardState {
         members.filter(|&node| node != self.identity.node && !cluster.replicas.is_heard(node)).collect()
     }
 
-    /// On shard 0. Of several copies that are left, the one that has most goes on, wherever it is.
+    /// On shard 0: makes all nodes accept the loss. Of several surviving replicas, the most complete one continues, on whichever node.
     pub(super) fn accept_loss_everywhere(&mut self) {
         for peer in self.first_shards() {
-            // People see what is still without a leader, and ask again.
+            // If this is lost, the operator sees which partitions are still leaderless, and retries.
             let _ = self.links.as_mut().map(|links| links.send(peer, encode(Kind::AcceptLoss, &(), [])));
         }
         self.handle_loss_accepted();
         self.note_recovery();
     }
 
-    /// On shard 0: people have accepted the loss, here or at another node.
+    /// On shard 0: handles an operator's acceptance of the loss, on this node or another.
     pub(in crate::cluster) fn handle_loss_accepted(&mut self) {
         if let Some(cluster) = &mut self.cluster {
             (cluster.accepts_loss, cluster.loss_due) = (Some(Acceptance::Command), None);
         }
     }
 
-    /// On shard 0: the metadata is to say that the cluster has gone on without lost disks.
+    /// On shard 0: schedules recording in the metadata that the cluster has continued without lost disks.
     pub(in crate::cluster) fn note_recovery(&mut self) {
         if self.growth.steward.recovery == Recovery::None {
             self.growth.steward.recovery = Recovery::Begun;

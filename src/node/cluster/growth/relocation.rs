@@ -1,7 +1,8 @@
-//! Copies of partitions that have moved come and go on this shard.
+//! Adds and removes this shard's replicas of partitions that have moved.
 //!
-//! Not before the next start of this node is certain to know why: with an older layout it would take an empty copy for one that has voted,
-//! or leave out one that has. So shard 0 says up to which edition its log durably has the metadata as committed.
+//! This waits until the layout change is certain to survive a restart: with an older layout, the node would mistake an empty replica for
+//! one that has voted, or omit one that has. So shard 0 publishes the edition up to which its log durably records the metadata as
+//! committed.
 
 use std::collections::BTreeSet;
 
@@ -18,18 +19,18 @@ use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 
-/// What it costs to see to one.
+/// The cost in steps of processing one partition.
 const PARTITION_STEPS: usize = 4;
 
-/// Partitions of this shard that are not as the layout says.
+/// The partitions of this shard that do not match the layout.
 #[derive(Debug, Default)]
 pub(super) struct Relocation {
     due: BTreeSet<PartitionId>,
-    /// They wait for the log, or until files of an earlier copy are gone.
+    /// Partitions that wait for the log, or for the files of an earlier replica to be removed.
     later: BTreeSet<PartitionId>,
-    /// The next start knows the layout up to this edition.
+    /// The layout up to this edition survives a restart.
     durable: u64,
-    /// On shard 0: and up to that one when this group is durable.
+    /// On shard 0: the edition that survives a restart once this commit group is durable.
     logged: Option<(Sequence, u64)>,
 }
 
@@ -42,7 +43,7 @@ impl Relocation {
         (!self.due.is_empty()).then_some(Mono(0))
     }
 
-    /// The newest edition concerns these.
+    /// Defers these partitions, which the newest edition affects.
     pub(super) fn wait(&mut self, partitions: Vec<PartitionId>) {
         self.later.extend(partitions);
     }
@@ -58,7 +59,7 @@ impl Relocation {
 }
 
 impl ShardHost {
-    /// Sees to as many as a turn has time for.
+    /// Processes as many partitions as this iteration's budget allows.
     pub(super) fn poll_relocation(&mut self, effects: &mut Effects<Mail>) {
         if self.state.identity.shard == ShardId(0) {
             self.look_for_durable_layout();
@@ -85,7 +86,7 @@ impl ShardHost {
                 led.push(LeaderChange { partition: id, epoch, leader });
             }
         }
-        // A copy that has left heard last that there was an election.
+        // The last thing that a removed replica heard was that there was an election.
         self.state.announce(&led);
     }
 
@@ -105,7 +106,7 @@ impl ShardHost {
         }
     }
 
-    /// Takes up the copy of a partition of this shard that has moved, now or when that can be.
+    /// Sets up this shard's replica of a moved partition, now or as soon as possible.
     pub(in crate::cluster) fn take_up_moved(&mut self, id: PartitionId) {
         if self.state.catalog.placed(id).is_none() || !self.life.is_serving() {
             return;
@@ -134,18 +135,18 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// Whether a partition has moved, and the next start knows all of that.
+    /// Whether a partition has moved, and that survives a restart.
     fn may_relocate(&self, id: PartitionId) -> bool {
         self.catalog.placed(id).is_some_and(|placed| placed.edition() <= self.growth.relocation.durable)
     }
 
-    /// What the copy of a partition on this node is called, if it is to have one.
+    /// Returns the ID of a partition's replica on this node, if the node is to have one.
     fn copy_wanted_here(&self, id: PartitionId) -> Option<ReplicaId> {
         let disk = self.cluster.as_ref()?.me;
         self.catalog.has_copy(disk.node, id).then(|| self.catalog.copy_on(disk, id))
     }
 
-    /// Whether what the store has of a partition is no copy that is wanted.
+    /// Whether the store has data of a partition that is not the desired replica.
     fn has_to_go(&self, id: PartitionId) -> bool {
         let (Some(cluster), Some(partition)) = (&self.cluster, self.store.partition(id)) else {
             return false;
@@ -153,7 +154,7 @@ impl ShardState {
         let Some(wanted) = self.copy_wanted_here(id) else { return true };
         match cluster.replicas.copy_here(id) {
             Some(here) => here != wanted,
-            // A new disk has gone through the time when its node had the only copy.
+            // A new disk has replayed the period in which its node had the only replica.
             None => !partition.is_replicated() && self.catalog.first_voters(id).0 != [wanted],
         }
     }

@@ -1,4 +1,4 @@
-//! What people are told of the layout: how it is, what is under way, and what that waits for.
+//! Describes the layout for operators: its current state, the changes in progress, and what they wait for.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use crate::cluster::health::span;
 use crate::host::components::ShardState;
 
 impl ShardState {
-    /// On shard 0.
+    /// On shard 0: describes the layout.
     pub(crate) fn describe_layout(&self, with_topics: bool) -> LayoutResponse {
         let (layout, here) = (self.catalog.layout(), self.identity.node);
         let members = self.catalog.members().iter().map(|member| member.node);
@@ -52,12 +52,12 @@ impl ShardState {
         }
     }
 
-    /// Whether these nodes are this one, which runs alone and so has all there is.
+    /// Whether `nodes` is just this node, which runs alone and so has all data.
     pub(crate) fn is_all_here(&self, nodes: &[NodeId]) -> bool {
         self.cluster.is_none() && nodes == [self.identity.node]
     }
 
-    /// The rack of a node. This one knows its own before the metadata does.
+    /// Returns the rack of a node. This node knows its own before the metadata does.
     pub(crate) fn rack_of(&self, node: NodeId) -> Option<&str> {
         if node == self.identity.node {
             self.growth.site.rack.as_deref()
@@ -95,7 +95,7 @@ impl ShardState {
             let (topics, get) =
                 (agreeing(growing.len(), "topic", "topics"), agreeing(growing.len(), "gets", "get"));
             format!(
-                "{topics} {} {get} three copies, now that there are as many nodes",
+                "{topics} {} {get} three replicas, now that there are as many nodes",
                 deciding::some_of(&growing)
             )
         });
@@ -118,7 +118,7 @@ impl ShardState {
             .collect()
     }
 
-    /// Until then the metadata depends on those who have voted so far.
+    /// Describes the designated metadata voters that do not vote yet. Until they do, the metadata depends on the current voters.
     fn voting_words(&self) -> Option<String> {
         let voters = self.store.partition(PartitionId::METADATA)?.voters()?;
         let wanted = self.catalog.voters().map(|voter| voter.node);
@@ -152,7 +152,7 @@ impl ShardState {
             .then(|| format!("{} {} moving{left}", counted(count, "partition"), agreeing(count, "is", "are")))
     }
 
-    /// What keeps moves from getting on.
+    /// Describes what blocks the moves.
     fn waiting_words(&self) -> Vec<String> {
         let reports = || self.growth.progress.reports();
         let nodes: BTreeSet<NodeId> = reports().flat_map(|report| report.waits_for.iter().copied()).collect();
@@ -171,7 +171,7 @@ impl ShardState {
         for_node.chain(for_leader).collect()
     }
 
-    /// On shard 0: moves that records outrun, in words.
+    /// On shard 0: describes the problem if new records outpace the moves.
     pub(in crate::cluster) fn endless_moves(&self) -> Option<String> {
         self.growth.progress.never_ends().then(|| {
             "moving partitions never ends at this rate: new records come faster than they are copied; raise the throttle with \
@@ -180,7 +180,8 @@ impl ShardState {
         })
     }
 
-    /// Why a node cannot be decommissioned as things are: it would not understand that, or it is gone and partitions have no majority without it.
+    /// Returns why a node cannot be decommissioned now, if so: its release is too old, or it is down and partitions have no majority
+    /// without it.
     pub(crate) fn refuse_to_part_with(&self, node: NodeId) -> Option<String> {
         let cluster =
             self.cluster.as_ref().filter(|_| node != self.identity.node && self.catalog.is_member(node))?;

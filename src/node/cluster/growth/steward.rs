@@ -1,5 +1,5 @@
-//! What the controller decides by itself: where nodes are, that moves get on, which are next, and that a node has left. All of it follows
-//! from the metadata and from what others keep telling, so the next controller goes on where this one ends.
+//! The controller's automatic decisions: recording node addresses, advancing moves, planning the next ones, and removing nodes that have
+//! left. All follow from the metadata and from repeated reports, so the next controller continues where this one stops.
 
 use std::collections::BTreeMap;
 
@@ -21,22 +21,22 @@ use crate::host::mail::Mail;
 use crate::host::requests::Waiting;
 use crate::peer::{Kind, Links, Peer, PeerFrame, encode};
 
-/// Partitions that the cluster moves at a time by itself, and whose leaders are permitted at once to hold elections.
+/// Maximum number of partitions that the cluster moves automatically at a time, and whose leaders are permitted elections at once.
 const AT_A_TIME: usize = 256;
-/// Moves that one record ends.
+/// Maximum number of moves that one record ends.
 const ENDED_AT_ONCE: usize = 4_096;
 
-/// Of shard 0.
+/// The state for automatic decisions, on shard 0.
 #[derive(Debug, Default)]
 pub(super) struct Steward {
-    /// Where other nodes say that they are.
+    /// The addresses and racks that other nodes have reported.
     sites: BTreeMap<NodeId, Site>,
     is_asking: bool,
-    /// This node has gone on without lost disks, and the metadata does not say so yet.
+    /// Whether this node has continued without lost disks, which the metadata does not record yet.
     pub(super) recovery: Recovery,
 }
 
-/// How far that is.
+/// The state of a recovery that has yet to be recorded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Recovery {
     #[default]
@@ -52,13 +52,13 @@ impl Steward {
 }
 
 impl ShardHost {
-    /// Asks for the next decision, if one is due. Where it `plans`, it looks at all partitions.
+    /// Submits the next decision, if one is due. If `plans` is set, scans all partitions.
     pub(super) fn poll_steward(&mut self, now: Now, plans: bool, effects: &mut Effects<Mail>) {
         if self.state.growth.steward.is_asking || !self.life.is_serving() || self.state.may_lack_topics() {
             return;
         }
         log_protocol_versions(self);
-        // A plan rests on all that is decided.
+        // A plan must be based on all earlier decisions.
         let plans = plans && self.state.controller.as_ref().is_some_and(Controller::is_idle);
         let wish = self.state.recovery_to_record(now.wall).or_else(|| {
             let wish = || self.state.departure(plans).or_else(|| self.state.next_moves(plans));
@@ -75,7 +75,7 @@ impl ShardHost {
 }
 
 impl ShardState {
-    /// Says to a peer that was just connected where this node is.
+    /// Sends this node's address and rack to a newly connected peer.
     pub(in crate::cluster) fn tell_site(&mut self, peer: Peer) {
         let is_between_firsts = peer.shard == ShardId(0) && self.identity.shard == ShardId(0);
         if let Some(links) = self
@@ -83,12 +83,12 @@ impl ShardState {
             .as_mut()
             .filter(|links| is_between_firsts && links.version(peer.node) >= LAYOUT_VERSION)
         {
-            // Said again with the next connection, if this one is lost.
+            // If this connection is lost, the next one resends it.
             let _ = links.send(peer, encode(Kind::Site, &self.growth.site, []));
         }
     }
 
-    /// A peer does.
+    /// Handles a peer's report of its address and rack.
     pub(in crate::cluster) fn handle_site(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         if let Ok(site) = frame::decode::<Site>(frame.body)
             && check_site(&site).is_ok()
@@ -97,7 +97,7 @@ impl ShardState {
         }
     }
 
-    /// That is decided, or is asked for again.
+    /// Handles the result of an automatic decision. A rejected one is retried later.
     pub(crate) fn handle_steward_decided(&mut self, decision: &Decision) {
         self.growth.steward.is_asking = false;
         if let Err(refusal) = decision {
@@ -119,8 +119,8 @@ impl ShardState {
             .then_some(LayoutChange::Recovered { node, at })
     }
 
-    /// Members that are elsewhere than the metadata says. A cluster that has never changed does without all that, and so can go back to an
-    /// older release, unless its nodes have racks or it has just taken over topics.
+    /// Returns a change for the members whose site differs from the metadata. A cluster that has never changed records no sites, and so can
+    /// be downgraded, unless its nodes have racks or it has just taken over topics.
     fn new_sites(&self) -> Option<LayoutChange> {
         let (own, heard) = (&self.growth.site, &self.growth.steward.sites);
         let has_racks = || heard.values().chain([own]).any(|site| site.rack.is_some());
@@ -136,7 +136,7 @@ impl ShardState {
             let (node, known) = (member.node, self.catalog.layout().site(member.node));
             let mut site = if node == self.identity.node { own } else { heard.get(&node)? }.clone();
             if site.host.is_empty() {
-                // The rack of this node counts before another one has said where it finds it.
+                // This node's rack counts even before another node has reported its address.
                 let host = links.working_host(node).or(known.map(|known| known.host.as_str()));
                 host.or((node == self.identity.node).then_some(""))?.clone_into(&mut site.host);
             }
@@ -145,7 +145,7 @@ impl ShardState {
         Some(news.collect::<Vec<_>>()).filter(|news| !news.is_empty()).map(LayoutChange::Describe)
     }
 
-    /// What leaders wait for.
+    /// Returns the change that advances the moves which leaders are waiting on.
     fn next_steps(&self) -> Option<LayoutChange> {
         let steps = |is_due: fn(&MoveReport) -> bool| {
             let due = self.growth.progress.reports().filter(move |report| is_due(report));
@@ -161,13 +161,13 @@ impl ShardState {
         (!permitted.is_empty() || !done.is_empty()).then_some(LayoutChange::Advance { permitted, done })
     }
 
-    /// Whether a member is connected and heard, has room for replicas, and runs on the disk that the metadata names.
+    /// Whether a member is connected and responsive, has disk space for replicas, and runs on the disk that the metadata names.
     pub(super) fn takes_copies(&self, node: NodeId) -> bool {
         let Some(cluster) = &self.cluster else { return false };
         if node == self.identity.node {
             return !self.store.lacks_disk_room();
         }
-        // A node that has just stopped still counts as heard for a moment.
+        // A node that has just stopped still counts as responsive for a moment.
         let is_connected = |links: &Links| links.connected().iter().any(|peer| peer.node == node);
         self.links.as_ref().is_some_and(is_connected)
             && cluster.replicas.why_behind(node) == WhyBehind::Copying
@@ -180,7 +180,7 @@ impl ShardState {
         (!moves.is_empty()).then_some(LayoutChange::Move { moves, throttle: None, is_planned: true })
     }
 
-    /// A node that was to leave has neither a copy nor a vote any more.
+    /// Returns the change that removes a leaving node once it has neither replicas nor a vote.
     fn departure(&self, plans: bool) -> Option<LayoutChange> {
         let voters = self.store.partition(PartitionId::METADATA).filter(|_| plans)?.voters()?;
         let is_needed = |node: NodeId| {

@@ -1,5 +1,5 @@
-//! Ceilings for moves hold for a node and a direction, and shards share nothing: each works out its part from the layout and from who
-//! leads, as all others do.
+//! Divides the throttle rates for moves among shards. A rate applies per node and direction, and shards share nothing, so each computes its
+//! fraction from the layout and the leaders in the same way.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use ringmain_wire::ids::{NodeId, PartitionId, ShardId};
 
 use crate::host::components::ShardState;
 
-/// Records of one partition that go to a new copy.
+/// The records of one partition that are sent to a new replica.
 #[derive(Clone, Copy, Debug)]
 struct Stream {
     from: NodeId,
@@ -17,13 +17,13 @@ struct Stream {
     to: NodeId,
 }
 
-/// What each shard of `node` may send that has something to. A receiver's ceiling is divided among the nodes that send to it.
+/// Returns the rate for each sending shard of `node`. A receiver's limit is divided among the nodes that send to it.
 fn share(layout: &Layout, node: NodeId, streams: &[Stream]) -> Option<u64> {
     let mut senders: BTreeMap<NodeId, BTreeSet<NodeId>> = BTreeMap::new();
     for stream in streams {
         senders.entry(stream.to).or_default().insert(stream.from);
     }
-    // It may be about to lead one of them.
+    // A node that sends nothing yet may be about to lead one of the partitions.
     let sends = streams.iter().any(|stream| stream.from == node);
     let own = || streams.iter().filter(|stream| !sends || stream.from == node);
     let receivers: BTreeSet<NodeId> = own().map(|stream| stream.to).collect();
@@ -35,19 +35,19 @@ fn share(layout: &Layout, node: NodeId, streams: &[Stream]) -> Option<u64> {
 }
 
 impl ShardState {
-    /// Partitions that this shard leads and that are on their way.
+    /// Returns the number of moving partitions that this shard leads.
     pub(crate) fn moving_here(&self) -> u64 {
         let leads =
             |id: &&PartitionId| self.cluster.as_ref().is_some_and(|cluster| cluster.replicas.leads(**id));
         self.catalog.layout().moving().iter().filter(leads).count() as u64
     }
 
-    /// What it has sent for moves since its start.
+    /// Returns the bytes that this shard has sent for moves since startup.
     pub(crate) fn moved_bytes(&self) -> u64 {
         self.cluster.as_ref().map_or(0, |cluster| cluster.replicas.moved_bytes())
     }
 
-    /// Gives the copies of this shard their part.
+    /// Applies this shard's fraction of the throttle rate to its replicas.
     pub(in crate::cluster) fn share_throttle(&mut self) {
         let layout = self.catalog.layout();
         let moving = layout.moving().iter().filter(|_| layout.is_throttled());

@@ -1,8 +1,8 @@
-//! Audit lines for changes.
+//! Writes audit log lines for changes.
 //!
-//! A [`PendingChange`] is created when a request is handed to whoever carries it out, and travels with the request. It holds the user and
-//! address itself, so the line does not depend on the connection. It is written when it is dropped, so no code path can lose it: without
-//! a result it says that the change may have been made.
+//! A [`PendingChange`] is created when a request is passed on for execution, and travels with the request. It holds the user and address
+//! itself, so the line does not depend on the connection. The line is written on drop, so no code path can lose it: without a result, it
+//! says that the change may have been made.
 
 use core::fmt::Write as _;
 use core::time::Duration;
@@ -21,15 +21,16 @@ use crate::host::requester::Requester;
 
 /// A longer list continues on further lines.
 const ITEMS_PER_LINE: usize = 20;
-/// Longer names are cut off, in characters. Names of topics are shorter.
+/// Names are truncated to this many characters. Topic names are always shorter.
 const NAME_CHARS_MAX: usize = 256;
-/// Frequent changes of one user, address and subject that are logged at once. After that, the latest is logged once per [`PERIOD`].
+/// The number of frequent changes per user, address and subject that are logged immediately. After that, the latest is logged once per
+/// [`PERIOD`].
 const BURST: u32 = 10;
 const PERIOD: Duration = Duration::from_secs(60);
-/// Combinations of user, address and subject that are throttled. Changes of further ones are all logged.
+/// Maximum number of throttled combinations of user, address and subject. Changes of further ones are all logged.
 const THROTTLED_MAX: usize = 4_096;
 
-/// What a request can do to the broker. The registry of each protocol declares it for every API, and its tests hold the API to that.
+/// What a request can do to the broker. Each protocol's registry declares it for every API, and tests verify the declaration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Impact {
     /// It changes nothing.
@@ -40,7 +41,7 @@ pub(crate) enum Impact {
     Audited,
 }
 
-/// What became of a change.
+/// The outcome of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Done,
@@ -50,7 +51,7 @@ pub(crate) enum Outcome {
 }
 
 impl Outcome {
-    /// The outcome of a change that the controller or a partition has answered.
+    /// Returns the outcome for the result that the controller or a partition reported.
     pub(crate) const fn of(error: Option<Reason>) -> Self {
         match error {
             None => Self::Done,
@@ -73,7 +74,8 @@ impl Outcome {
 pub(crate) struct PendingChange(Option<Box<Entry>>);
 
 impl PendingChange {
-    /// Begins the line of a request. `describe` is called only where changes are logged, and returns none if the request changes nothing.
+    /// Begins the audit line of a request. `describe` is called only if changes are logged, and returns `None` if the request changes
+    /// nothing.
     pub(crate) fn begin(
         host: &ShardHost,
         from: &Requester,
@@ -84,7 +86,7 @@ impl PendingChange {
         }
         Self(describe().map(|description| {
             let entry = Entry::new(from, description);
-            // For whoever needs a trace of requests that were in progress when the node crashed.
+            // Leaves a trace of the requests that were in progress if the node crashes.
             if tracing::enabled!(target: "ringmain::audit", Level::DEBUG) {
                 let (user, client) = (&*entry.user, &entry.client);
                 for words in entry.lines(Outcome::Unknown) {
@@ -106,7 +108,7 @@ pub(crate) fn tell_changed(from: &Requester, words: &str) {
     Entry::new(from, Description::new(words.to_owned())).outcomes.fill(Outcome::Done);
 }
 
-/// A name that a client has chosen, in quotes and of bounded length.
+/// Quotes a client-chosen name and limits its length.
 pub(crate) fn quoted(name: &str) -> String {
     match name.char_indices().nth(NAME_CHARS_MAX) {
         Some((end, _)) => format!("{:?}…", &name[..end]),
@@ -130,7 +132,7 @@ impl Audit {
     }
 }
 
-/// A change and who asked for it. Dropping it writes its lines.
+/// A change and the client that requested it. Dropping it writes its lines.
 #[derive(Debug)]
 struct Entry {
     user: Arc<str>,
@@ -138,7 +140,7 @@ struct Entry {
     description: Description,
     /// One for each item.
     outcomes: Vec<Outcome>,
-    /// Earlier changes of the same subject that the throttle has left out.
+    /// The number of earlier changes to the same subject that the throttle suppressed.
     repeats: u64,
 }
 
@@ -153,7 +155,7 @@ impl Entry {
         }
     }
 
-    /// The text for the items that have this outcome.
+    /// Returns the lines for the items that have this outcome.
     fn lines(&self, outcome: Outcome) -> Vec<String> {
         let Description { subject, items, .. } = &self.description;
         let items = items.iter().zip(&self.outcomes).filter(|(_, found)| **found == outcome);
@@ -177,7 +179,7 @@ impl Drop for Entry {
     }
 }
 
-/// Escapes what would let a name begin a forged line, or control a terminal.
+/// Escapes characters that would let a name forge a log line or control a terminal.
 fn on_one_line(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
     for letter in text.chars() {
@@ -190,7 +192,8 @@ fn on_one_line(text: &str) -> String {
     line
 }
 
-/// Limits the lines of frequent changes. An offset reset is the same request as the commit of a consumer that assigns its own partitions.
+/// Rate-limits the lines for frequent changes. For example, an offset reset is the same request as a commit by a consumer that assigns its
+/// own partitions.
 #[derive(Debug, Default)]
 pub(super) struct Throttle {
     /// By user, address and subject.
@@ -201,7 +204,7 @@ pub(super) struct Throttle {
 #[derive(Debug, Default)]
 struct Source {
     logged: u32,
-    /// It has made a change in this period. Otherwise it is forgotten, and gets a new burst.
+    /// The source has made a change in this period. Otherwise it is forgotten, and gets a new burst.
     is_active: bool,
     /// Its latest change, which is logged at the end of the period.
     held: Option<Box<Entry>>,

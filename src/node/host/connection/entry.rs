@@ -1,4 +1,4 @@
-//! From hello to the first request: who the client is, and whether that has to be known.
+//! The start of a connection, from hello to the first request: authentication, and whether it is required.
 
 use core::net::IpAddr;
 use std::sync::Arc;
@@ -9,12 +9,12 @@ use ringmain_access::session::Session;
 use super::{Connection, Phase, Requester};
 
 impl Connection {
-    /// Hello went well.
+    /// Records a successful hello.
     pub fn greet(&mut self) {
         self.phase = if self.admission.is_needed { Phase::LoggingIn } else { Phase::Serving };
     }
 
-    /// Its client is served nothing before it has logged in. Said before anything is received.
+    /// Requires the client to log in before it is served. Call this before anything is received.
     pub(crate) fn demand_login(&mut self) {
         self.admission.is_needed = true;
         if self.phase == Phase::Serving {
@@ -22,10 +22,10 @@ impl Connection {
         }
     }
 
-    /// Its client has proved who it is.
+    /// Starts the session of a client that has authenticated.
     ///
     /// # Errors
-    /// When it was another user before.
+    /// Returns an error if the client was previously authenticated as another user.
     pub(crate) fn begin_session(&mut self, session: Session) -> Result<(), Refusal> {
         let user = Arc::clone(&session.user);
         self.admission.begin(session)?;
@@ -33,13 +33,14 @@ impl Connection {
         Ok(())
     }
 
-    /// Its client is this user.
+    /// Marks the client as authenticated as `user`.
     pub(crate) fn log_in(&mut self, user: Arc<str>) {
         self.client.user = Some(user);
         self.let_in();
     }
 
-    /// The gateway of this node asks on it, for somebody at `address` who may be a user and have logged in, or else for the node itself.
+    /// Marks the connection as this node's gateway, acting for a client at `address` (with its user and session, if any), or for the node
+    /// itself if there is no address.
     pub(crate) fn vouch(
         &mut self,
         address: Option<IpAddr>,

@@ -1,5 +1,5 @@
-//! Guards for the settings of the broker's own topics, shared by all protocols. The settings of consumer groups are stored among those of
-//! `__consumer_offsets`, and need the permission of their group however a client reaches them.
+//! Guards for the settings of internal topics, shared by all protocols. Consumer group settings are stored among those of
+//! `__consumer_offsets`, and require the group's ACL however a client accesses them.
 
 use ringmain_access::permissions::{Operation, Resource};
 use ringmain_access::vouching::KEYS_TOPIC;
@@ -11,7 +11,7 @@ use super::{Judge, words};
 use crate::host::ShardHost;
 use crate::host::requester::Requester;
 
-/// Why this client may not send a command to the controller, although it has the permission that its API asks for.
+/// Returns why this client may not send a command to the controller even though it has the ACL that the API requires.
 pub(crate) fn refuse_command(host: &ShardHost, from: &Requester, command: &Command) -> Option<Refusal> {
     if let Some(refusal) = command.refuse_to_clients() {
         return Some(refusal);
@@ -20,7 +20,7 @@ pub(crate) fn refuse_command(host: &ShardHost, from: &Requester, command: &Comma
         Command::Create(create) if create.name == KEYS_TOPIC && !from.is_node_itself => Some(Refusal {
             reason: Reason::InvalidTopicName,
             message: format!(
-                "topic {KEYS_TOPIC:?} is the broker's own, which creates it when needed; use another name"
+                "topic {KEYS_TOPIC:?} is internal and is created by the broker when needed; use another name"
             ),
         }),
         Command::Alter(alter) => {

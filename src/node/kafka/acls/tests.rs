@@ -118,7 +118,7 @@ fn what_cannot_be_permitted_is_refused_in_kafkas_words_and_all_else_is_done() {
         // Kafka takes it, and it never matches.
         (
             AclCreation { host: "localhost", ..good() },
-            "\"localhost\" is no IP address; names and networks are not taken, * stands for all",
+            "\"localhost\" is not an IP address; host names and networks are not supported, * matches all",
         ),
     ] {
         let told = create(&mut client, vec![bad, good()]);

@@ -1,5 +1,5 @@
-//! What there is to ask a Kafka port, once in each way that permissions tell apart. Any broker can be asked; what Kafka has answered stands
-//! beside this file.
+//! Sends every Kafka request once for each case that ACLs distinguish. It can run against any broker; Kafka's recorded responses are stored
+//! next to this file.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -27,28 +27,28 @@ use ringmain_wire::kafka::{
     produce, sync_group,
 };
 
-/// What Kafka 4.3.1 says with its `StandardAuthorizer`.
+/// The responses of Kafka 4.3.1 with its `StandardAuthorizer`.
 const KAFKA: &str = include_str!("kafka.txt");
 
-/// A broker with one client who may do everything, and one who has not logged in.
+/// A broker with two clients: a superuser and an unauthenticated one.
 pub(super) trait Broker {
-    /// Sends a request of one of them, and gives the answer without its size.
+    /// Sends a request as one of the two clients and returns the response without its size prefix.
     fn ask(&mut self, is_admin: bool, request: &[u8]) -> Vec<u8>;
 }
 
-/// How often a broker is asked that has just started: some seconds of it.
+/// The maximum number of attempts while a broker is starting, which amounts to a few seconds.
 const TRIES: usize = 100_000;
 
-/// Whom permissions are given to.
+/// The principal that the ACLs are granted to.
 const PRINCIPAL: &str = "User:ANONYMOUS";
-/// A topic that is there, one that may come into being, and one that neither is there nor is anything permitted with.
+/// An existing topic, a topic that may be created, and a nonexistent topic that gets no ACLs.
 const TOPICS: [&str; 3] = ["orders", "wishes", "none"];
-/// A group that has committed offsets, and one that is not there.
+/// A group with committed offsets and a nonexistent group.
 const GROUPS: [&str; 2] = ["billing", "readers"];
 const CLUSTER: &str = "kafka-cluster";
 const TRANSACTION: &str = "payments";
 
-/// Kafka's numbers.
+/// Kafka's codes for resource types and operations.
 const KINDS: [(&str, i8); 4] = [("topic", 2), ("group", 3), ("cluster", 4), ("transaction", 5)];
 const OPERATIONS: [(&str, i8); 12] = [
     ("all", 2),
@@ -65,7 +65,7 @@ const OPERATIONS: [(&str, i8); 12] = [
     ("two-phase-commit", 15),
 ];
 
-/// What is permitted while everything is asked.
+/// The sets of ACLs to test. All requests are sent under each set.
 const PERMITTED: &[&str] = &[
     "",
     "topic read",
@@ -101,7 +101,7 @@ const PERMITTED: &[&str] = &[
     "transaction write",
 ];
 
-/// Asks, and gives the answer as text.
+/// Sends a request and returns the response as text.
 macro_rules! ask {
     ($broker:expr, $is_admin:expr, $version:expr, $request:expr, $response:ty) => {{
         let frame = $broker.ask($is_admin, &$request.encode(7, "questions", $version).into_bytes());
@@ -110,7 +110,8 @@ macro_rules! ask {
     }};
 }
 
-/// Everything there is to ask, with what is answered in the order of [`PERMITTED`]: all at first, and then what differs from that.
+/// Returns the responses to all requests under each set in [`PERMITTED`]: all of them for the first set, and only the differences for the
+/// others.
 pub(super) fn answers(broker: &mut impl Broker) -> String {
     let (mut text, mut first) = (String::new(), Vec::new());
     for permitted in PERMITTED {
@@ -132,7 +133,7 @@ pub(super) fn answers(broker: &mut impl Broker) -> String {
     text
 }
 
-/// The first answers that are not Kafka's.
+/// Returns the first responses that differ from Kafka's.
 pub(super) fn difference(told: &str) -> Option<String> {
     let is_title = |line: &&str| !line.starts_with(' ');
     let mut title = "";
@@ -150,7 +151,7 @@ pub(super) fn difference(told: &str) -> Option<String> {
     (!differences.is_empty()).then(|| differences.join("\n"))
 }
 
-/// Has everything be there that is asked about, and nothing else.
+/// Resets the broker so that exactly the resources that the requests expect exist.
 fn prepare(broker: &mut impl Broker) {
     let topic =
         |name| CreatableTopic { name, num_partitions: 1, replication_factor: 1, ..Default::default() };
@@ -160,10 +161,10 @@ fn prepare(broker: &mut impl Broker) {
     let topics = vec![delete_topics::DeleteTopicState { name: Some(TOPICS[1]), ..Default::default() }];
     let delete = delete_topics::DeleteTopicsRequest { topics, timeout_ms: 5_000, ..Default::default() };
     let _ = ask!(broker, true, 6, delete, delete_topics::DeleteTopicsResponse<'_>);
-    // Kafka answers the first of these only later.
+    // Kafka can serve this request only some time after startup.
     let is_given = |broker: &mut _| producer_id(broker, true) == "None";
     assert!((0..TRIES).any(|_| is_given(broker)), "producers get ids");
-    // Who asks for a coordinator before there is one brings it into being.
+    // The first FindCoordinator request creates the coordinator.
     let find =
         find_coordinator::FindCoordinatorRequest { coordinator_keys: GROUPS.to_vec(), ..Default::default() };
     let _ = ask!(broker, true, 4, find, find_coordinator::FindCoordinatorResponse<'_>);
@@ -171,7 +172,7 @@ fn prepare(broker: &mut impl Broker) {
     assert!((0..TRIES).any(|_| is_committed(broker)), "offsets can be committed");
 }
 
-/// Permits something, or takes that back.
+/// Grants or revokes a set of ACLs.
 fn change(broker: &mut impl Broker, permitted: &str, is_permitted: bool) {
     let number =
         |numbers: &[(&str, i8)], word| numbers.iter().find(|known| known.0 == word).expect("known").1;
@@ -213,7 +214,7 @@ fn change(broker: &mut impl Broker, permitted: &str, is_permitted: bool) {
     }
 }
 
-/// The codes in an answer, what the client is told that it may do, and whether it hears of what is there.
+/// Summarizes a response as its error codes and authorized operations.
 fn summary(answer: &str) -> String {
     let values = |field: &str| -> BTreeSet<String> {
         let value = |rest: &str| rest.split([',', ' ', '}']).next().unwrap_or_default().to_owned();
@@ -240,7 +241,7 @@ fn producer_id(broker: &mut impl Broker, is_admin: bool) -> String {
     summary(&ask!(broker, is_admin, 4, request, init_producer_id::InitProducerIdResponse))
 }
 
-/// The id of a topic that is there.
+/// Returns the id of the existing topic.
 fn topic_id(broker: &mut impl Broker) -> TopicId {
     let topic = MetadataRequestTopic { name: Some(TOPICS[0]), ..Default::default() };
     let request = MetadataRequest { topics: Some(vec![topic]), ..Default::default() };
@@ -516,7 +517,7 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
     };
     tell!("DeleteAcls", 3, DeleteAclsRequest { filters: vec![filter] }, DeleteAclsResponse<'_>);
 
-    // What may bring something into being, or be the end of something.
+    // The remaining requests may create or delete resources.
     let wish = MetadataRequest { allow_auto_topic_creation: true, ..by_name(wishes) };
     let wished = ask!(broker, false, 9, wish, MetadataResponse<'_>);
     told.push(("Metadata that creates", is_denied(&wished)));
@@ -539,12 +540,12 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
     told
 }
 
-/// Whether an answer speaks of something.
+/// Reports whether a response mentions `name`.
 fn is_told(answer: &str, name: &str) -> String {
     if answer.contains(&format!("{name:?}")) { "names it".to_owned() } else { "does not name it".to_owned() }
 }
 
-/// Where brokers differ in what else they answer.
+/// Reports only the authorization outcome, for requests whose responses otherwise differ between brokers.
 fn is_denied(answer: &str) -> String {
     let codes = summary(answer);
     if codes.contains("AuthorizationFailed") { codes } else { "permitted".to_owned() }

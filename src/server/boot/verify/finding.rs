@@ -1,63 +1,63 @@
-//! What a look through a data directory tells.
+//! The findings of a data directory verification.
 
 use ringmain_wire::ids::PartitionId;
 
-/// Something found: where, and what it means.
+/// A finding: its location and meaning.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// What it is.
+    /// The kind of finding.
     pub kind: FindingKind,
     /// The file or directory, relative to the data directory.
     pub path: String,
-    /// Where in the file, in bytes; none if it is about the whole of it.
+    /// The byte position in the file, or `None` if the finding concerns the whole file.
     pub position: Option<u64>,
-    /// The partition that is hit, if it is one.
+    /// The affected partition, if any.
     pub partition: Option<PartitionId>,
     /// The topic of that partition, if there is one.
     pub topic: Option<String>,
-    /// What it means, for people.
+    /// A human-readable explanation.
     pub meaning: String,
 }
 
-/// What can be found.
+/// The kinds of findings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FindingKind {
-    /// A copy of the superblock or of the checkpoint is damaged, and the other one serves.
+    /// One copy of the superblock or checkpoint is damaged, and the other is used.
     CopyDamaged,
-    /// Neither copy of the superblock or of the checkpoint can be used: nothing behind them can be read.
+    /// Neither copy of the superblock or checkpoint is usable, so nothing else can be read.
     HeadUnusable,
-    /// A start refuses what is there.
+    /// Boot would reject the directory.
     Refused,
     /// A file or a directory cannot be read.
     Unreadable,
-    /// What was durable in a log is damaged.
+    /// Durable data in a log is damaged.
     LogDamaged,
-    /// A log ends in writes that were under way: a start cuts them off.
+    /// A log ends in incomplete writes, which boot truncates.
     TornTail,
-    /// The topics cannot be known.
+    /// The topics cannot be determined.
     TopicsUnknown,
     /// A partition opens read-only.
     PartitionReadOnly,
-    /// A segment is not there.
+    /// A segment is missing.
     SegmentMissing,
-    /// A segment does not hold what it should.
+    /// A segment's contents are damaged.
     SegmentDamaged,
-    /// An index file cannot be relied on: the broker makes it again, and reads take longer until then.
+    /// An index file is unusable. The broker rebuilds it, and reads are slower until then.
     IndexUnusable,
-    /// Records lie in no segment and in no log.
+    /// Records are in no segment and no log.
     RecordsMissing,
-    /// A file or a directory that nobody names.
+    /// An unreferenced file or directory.
     Unnamed,
 }
 
 impl FindingKind {
-    /// Whether something is damaged. What is not is left over from a crash, and a start deals with it.
+    /// Returns whether the finding is damage. The other kinds are leftovers of a crash, which boot handles.
     #[must_use]
     pub const fn is_damage(self) -> bool {
         !matches!(self, Self::TornTail | Self::IndexUnusable | Self::Unnamed)
     }
 
-    /// A stable name in snake_case.
+    /// Returns a stable name in snake_case.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -79,18 +79,18 @@ impl FindingKind {
 }
 
 impl Finding {
-    /// About all of `path`.
+    /// Creates a finding about `path` as a whole.
     pub(super) fn new(kind: FindingKind, path: impl Into<String>, meaning: impl Into<String>) -> Self {
         let (path, meaning) = (path.into(), meaning.into());
         Self { kind, path, position: None, partition: None, topic: None, meaning }
     }
 
-    /// The same, at a byte of the file.
+    /// Sets the byte position in the file.
     pub(super) fn at(self, position: u64) -> Self {
         Self { position: Some(position), ..self }
     }
 
-    /// The same, about that partition.
+    /// Sets the affected partition.
     pub(super) fn of(self, partition: PartitionId) -> Self {
         Self { partition: Some(partition), ..self }
     }

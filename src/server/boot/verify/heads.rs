@@ -1,4 +1,4 @@
-//! Superblock and checkpoint, both copies of each.
+//! Verifies both copies of the superblock and of the checkpoint.
 
 use core::fmt::Display;
 
@@ -10,7 +10,7 @@ use crate::boot::logs::{CHECKPOINT, CHECKPOINT_SLOT_BYTES, read_checkpoint_slots
 use crate::boot::{SUPERBLOCK, identity};
 
 impl Verifier<'_> {
-    /// The superblock; none where it cannot be had, or where the directory is as good as new.
+    /// Reads the superblock. Returns `None` if it is unusable or the directory counts as new.
     pub(super) fn read_superblock(&mut self) -> Result<Option<Superblock>, Stopped> {
         let slots = match identity::read_slots(self.directory) {
             Ok(slots) => slots,
@@ -40,7 +40,7 @@ impl Verifier<'_> {
         }
     }
 
-    /// The checkpoint; none where it cannot be had.
+    /// Reads the checkpoint. Returns `None` if it is unusable.
     pub(super) fn read_checkpoint(&mut self) -> Result<Option<Checkpoint>, Stopped> {
         let slots = match read_checkpoint_slots(self.directory) {
             Ok(slots) => slots,
@@ -56,14 +56,14 @@ impl Verifier<'_> {
                 }
                 Ok(Some(checkpoint))
             }
-            // It was there before the superblock was.
+            // The checkpoint is created before the superblock, so it must exist.
             Err(error) => self.tell_unusable(CHECKPOINT, error).map(|()| None),
         }
     }
 
     fn tell_copy(&mut self, path: &str, position: usize) -> Result<(), Stopped> {
         let meaning = format!(
-            "one of the two copies of the {path} is damaged, by a write cut short or by rot: the other one is used"
+            "one of the two copies of the {path} is damaged, by a torn write or by corruption: the other one is used"
         );
         self.tell(Finding::new(FindingKind::CopyDamaged, path, meaning).at(position as u64))
     }

@@ -1,4 +1,4 @@
-//! What replay found, and whom it hits.
+//! Reports the findings of log replay and the partitions they affect.
 
 use ringmain_shard::store::LOG_DIRECTORY;
 use ringmain_wal::group::{Generation, LogId};
@@ -12,7 +12,7 @@ use crate::boot::logs::CHECKPOINT;
 use crate::boot::{BootError, LogName, SUPERBLOCK};
 
 impl Verifier<'_> {
-    /// Damage and ends of the logs, and the partitions that open read-only.
+    /// Reports log damage, torn tails and the partitions that open read-only.
     pub(super) fn tell_logs(&mut self, found: &LogReport, living: &Living) -> Result<(), Stopped> {
         for (log, rot) in &found.report.rot {
             self.tell_rot(*log, rot, living)?;
@@ -86,7 +86,7 @@ impl Verifier<'_> {
         self.tell(finding.at(cut.position))
     }
 
-    /// A start would end here, and nothing more can be known.
+    /// Reports an error that would stop boot. Nothing further can be checked.
     pub(super) fn tell_refusal(&mut self, error: &BootError) -> Result<(), Stopped> {
         let meaning =
             format!("{error}; no broker starts on the directory, and the rest of it was not checked");

@@ -1,5 +1,4 @@
-//! Proves what a stopped data directory holds: reads all of it as a start does, and every segment besides, and writes
-//! nothing.
+//! Verifies the data directory of a stopped broker. Reads everything that boot reads, plus every segment, and writes nothing.
 
 mod finding;
 mod heads;
@@ -29,7 +28,7 @@ use super::segments::{Found, Left, check, find_unnamed, names};
 use super::{BootError, SUPERBLOCK, distribute, read_catalog};
 use segments::SegmentReader;
 
-/// What lies at the top of a data directory, and what a new filesystem has there.
+/// The expected entries at the top of a data directory, including those of a new filesystem.
 const EXPECTED: &[&str] = &[
     SUPERBLOCK,
     CHECKPOINT,
@@ -48,55 +47,55 @@ const EXPECTED: &[&str] = &[
     ringmain_tuning::disk::FILE_NAME,
 ];
 
-/// How much there is of everything.
+/// The totals of a verification.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     /// Topics.
     pub topics: u64,
-    /// Their partitions.
+    /// Partitions of those topics.
     pub partitions: u64,
-    /// Segments that partitions name and that are there, those of the metadata log among them.
+    /// Referenced segments that exist, including those of the metadata log.
     pub segments: u64,
-    /// Intact batches in them that count.
+    /// Intact, valid batches in those segments.
     pub segment_batches: u64,
-    /// Records in those.
+    /// Records in those batches.
     pub segment_records: u64,
-    /// Bytes of those.
+    /// Bytes of those batches.
     pub segment_bytes: u64,
-    /// Logs that a start replays.
+    /// Logs that boot would replay.
     pub logs: u64,
-    /// Groups in them.
+    /// Commit groups in those logs.
     pub log_groups: u64,
-    /// Batches in those; what has been settled since, or stands there once more, is among them.
+    /// Batches in those groups, including flushed and relogged ones.
     pub log_batches: u64,
     /// Bytes of those groups.
     pub log_bytes: u64,
-    /// Logs whose end a start would cut.
+    /// Logs whose tail boot would truncate.
     pub torn_tails: u64,
-    /// Segments that partitions name and that are not there.
+    /// Referenced segments that are missing.
     pub segments_missing: u64,
-    /// Files and directories that nobody names.
+    /// Unreferenced files and directories.
     pub unnamed: u64,
     /// Findings that are damage.
     pub damages: u64,
 }
 
 impl Summary {
-    /// Whether nothing is damaged.
+    /// Returns whether no damage was found.
     #[must_use]
     pub const fn is_sound(&self) -> bool {
         self.damages == 0
     }
 }
 
-/// Whoever listens wants to hear no more.
+/// The receiver of the findings has stopped the verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stopped;
 
-/// Looks through a data directory that no broker has, and gives `tell` all that is to be said of it.
+/// Verifies a data directory that no broker is using, and passes each finding to `tell`.
 ///
 /// # Errors
-/// When `tell` does.
+/// Returns an error if `tell` does.
 pub fn verify(
     directory: &mut dyn ReadDirectory,
     tell: &mut dyn FnMut(Finding) -> Result<(), Stopped>,
@@ -109,12 +108,12 @@ pub fn verify(
 struct Verifier<'a> {
     directory: &'a mut dyn ReadDirectory,
     tell: &'a mut dyn FnMut(Finding) -> Result<(), Stopped>,
-    /// Empty until it is known.
+    /// Empty until the metadata log has been read.
     catalog: Catalog,
     summary: Summary,
 }
 
-/// The partitions that live, by id; the metadata log is among them.
+/// The existing partitions by id, including the metadata log.
 type Living = BTreeMap<PartitionId, Partition>;
 
 impl Verifier<'_> {
@@ -159,7 +158,7 @@ impl Verifier<'_> {
         self.tell(Finding::new(FindingKind::Unreadable, path, error.to_string()))
     }
 
-    /// What is not the broker's.
+    /// Reports top-level entries that do not belong to the broker.
     fn check_top(&mut self) -> Result<(), Stopped> {
         match self.directory.list("") {
             Ok(names) => {
@@ -187,7 +186,7 @@ impl Verifier<'_> {
         Ok((found, replayed))
     }
 
-    /// The partitions that a start would serve, or, where no topic can be known, all that the logs name.
+    /// Returns the partitions that boot would serve, or all partitions in the logs if the topics are unknown.
     fn find_living(&mut self, node: NodeId, replayed: Replayed) -> Result<(Living, LogReport), BootError> {
         let Replayed { mut recovered, report, .. } = replayed;
         let mut metadata = recovered.take(PartitionId::METADATA, LeaderEpoch(0));
@@ -211,7 +210,7 @@ impl Verifier<'_> {
         Ok((living, LogReport { report, topics }))
     }
 
-    /// Files and directories of partitions that none of them names.
+    /// Reports unreferenced partition files and directories.
     fn check_unnamed(&mut self, living: &Living) -> Result<(), Stopped> {
         let is_named =
             |id: PartitionId, segment| living.get(&id).is_some_and(|partition| names(partition, segment));
@@ -243,7 +242,7 @@ impl Verifier<'_> {
     }
 }
 
-/// What is to be told of the logs once the partitions are known.
+/// The findings about the logs, reported once the partitions are known.
 struct LogReport {
     report: super::BootReport,
     /// Why the topics are unknown, if they are.
@@ -254,7 +253,7 @@ fn unnamed(path: impl Into<String>, meaning: &str) -> Finding {
     Finding::new(FindingKind::Unnamed, path, meaning)
 }
 
-/// How a partition is spoken of where it stands for itself.
+/// Returns the path used for a finding about a partition as a whole.
 fn describe_place(partition: &Partition) -> String {
     partition_directory(partition.id())
 }

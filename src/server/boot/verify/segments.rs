@@ -1,4 +1,4 @@
-//! Every segment that a living partition names, read in pieces, each batch in it proved.
+//! Reads every segment of the existing partitions in chunks and verifies each batch.
 
 use ringmain_shard::partition::Partition;
 use ringmain_wal::names::{index_file_name, segment_file_name};
@@ -13,54 +13,54 @@ use crate::boot::directory::{DirectoryError, ReadDirectory};
 
 /// Bytes read at a time, unless a single batch is larger.
 const PIECE_BYTES: usize = 1 << 20;
-/// The longest batch there can be: one that claims more is damaged.
+/// The maximum batch size. A batch that claims more is damaged.
 const BATCH_BYTES_MAX: usize = 64 << 20;
 
-/// Memory for a piece of a segment, used for one after the other.
+/// A reusable buffer for the chunks of a segment.
 #[derive(Debug, Default)]
 pub(super) struct SegmentReader {
     piece: Vec<u8>,
 }
 
-/// A segment that is proved.
+/// A segment being verified.
 struct Segment<'a> {
     partition: &'a Partition,
     extent: &'a SegmentExtent,
     path: &'a str,
 }
 
-/// A piece of it.
+/// A chunk of a segment.
 struct Piece<'a> {
     bytes: &'a [u8],
-    /// Nothing that counts stands behind it.
+    /// Whether no valid data follows this chunk.
     is_last: bool,
 }
 
-/// Where in a segment the proof is.
+/// The verification's position in a segment.
 #[derive(Clone, Copy, Debug)]
 struct Place {
     position: u64,
-    /// The offset due next; none behind damage.
+    /// The next expected offset, or `None` after damage.
     expected: Option<Offset>,
-    /// Bytes that the next piece needs at least.
+    /// Minimum size of the next chunk.
     needed_bytes: usize,
-    /// CRC-32C of everything before; none behind damage.
+    /// CRC-32C of all preceding bytes, or `None` after damage.
     crc: Option<u32>,
 }
 
-/// How far a piece has brought the proof.
+/// The result of verifying a chunk.
 #[derive(Clone, Copy, Debug)]
 enum Progress {
-    /// It goes on there.
+    /// Verification continues at this position.
     GoesOn(Place),
-    /// All that counts is proved: so many bytes, with that CRC-32C.
+    /// All valid data is verified, with this size and CRC-32C.
     Whole { bytes: u64, crc: u32 },
-    /// It has come to its end past damage, or cannot go on.
+    /// Verification reached the end after damage, or cannot continue.
     Over,
 }
 
 impl SegmentReader {
-    /// So many bytes from `position` on; fewer only where the file ends.
+    /// Reads `wanted` bytes at `position`, or fewer if the file ends.
     fn read(
         &mut self,
         directory: &mut dyn ReadDirectory,
@@ -80,7 +80,7 @@ impl SegmentReader {
 }
 
 impl Verifier<'_> {
-    /// Whether its segments hold all that they should.
+    /// Checks that the partition's segments hold all the records they should.
     pub(super) fn check_partition(
         &mut self,
         partition: &Partition,
@@ -95,7 +95,7 @@ impl Verifier<'_> {
         self.check_covered(partition, covered, partition.settled_end())
     }
 
-    /// Whether nothing is due between the end of one segment and the beginning of what follows it.
+    /// Checks that no records are missing between the end of a segment and the start of what follows.
     fn check_covered(&mut self, partition: &Partition, from: Offset, to: Offset) -> Result<(), Stopped> {
         if from >= to || partition.is_damaged() {
             return Ok(());
@@ -151,7 +151,7 @@ impl Verifier<'_> {
         }
     }
 
-    /// Where the batches of a segment lie in the file that it shares, if either table there says so.
+    /// Returns the location of a linked segment's batches in its file, if either copy of the table is usable.
     fn check_tables(&mut self, segment: &Segment<'_>, file: SharedFile) -> Result<Option<Part>, Stopped> {
         let Segment { partition, extent, path } = segment;
         let (mut found, mut damaged) = (None, Vec::new());
@@ -179,7 +179,7 @@ impl Verifier<'_> {
         Ok(found)
     }
 
-    /// What the index file says of a segment of so many bytes, all of them proved, with that CRC-32C.
+    /// Checks the index file against the size and CRC-32C of a fully verified segment.
     fn check_index(&mut self, segment: &Segment<'_>, bytes: u64, crc: u32) -> Result<(), Stopped> {
         let Segment { partition, extent, path } = segment;
         let index_path = index_file_name(partition.id(), extent.name());
@@ -189,7 +189,7 @@ impl Verifier<'_> {
                 usize::try_from(bytes)
                     .map_or(INDEX_FILE_BYTES_MAX, |bytes| bytes.min(INDEX_FILE_BYTES_MAX))
             ],
-            // One is written when the broker finds the time.
+            // The broker writes the index in the background.
             Ok(None) => return Ok(()),
             Err(error) => return self.tell_unreadable(&index_path, &error),
         };
@@ -216,7 +216,7 @@ impl Verifier<'_> {
         self.tell(finding.of(partition.id()))
     }
 
-    /// Proves the batches at the front of a piece. Says where to go on; nowhere at the segment's end, or where it cannot.
+    /// Verifies the batches at the start of a chunk, and returns whether and where to continue.
     fn check_piece(
         &mut self,
         segment: &Segment<'_>,
@@ -225,7 +225,7 @@ impl Verifier<'_> {
     ) -> Result<Progress, Stopped> {
         let mut scan = Scan::new(piece.bytes, place.position, place.expected);
         let mut before = place.crc;
-        // What stands behind the end, where a truncation has cut the segment, is void.
+        // Data past the end of a truncated segment is ignored.
         while scan.expected().is_none_or(|expected| expected < segment.extent.end) {
             let Some(batch) = scan.next() else { break };
             if batch.header.base_offset >= segment.extent.end {
@@ -265,7 +265,7 @@ impl Verifier<'_> {
             Some(ScanEnd::Damaged {
                 reason: reason @ SegmentDamage::Batch(BatchError::Crc { .. }), ..
             }) => {
-                // Where the next one begins is known, though nothing proves it; and then it may begin at any offset.
+                // The position of the next batch is known, though unverified, and that batch may start at any offset.
                 if let Ok(header) = BatchHeader::parse(rest) {
                     self.tell_batch(segment, position, &header, &reason.to_string())?;
                     let position = position + u64::from(header.length);
@@ -299,7 +299,7 @@ impl Verifier<'_> {
 }
 
 impl Segment<'_> {
-    /// Why an intact batch cannot be the one that was put here, if so: no checksum covers where it belongs.
+    /// Returns why an intact batch cannot belong at this position, if so. No checksum covers its offset and epoch.
     fn why_misplaced(&self, header: &BatchHeader) -> Option<String> {
         let Self { partition, extent, .. } = self;
         if header.next_offset() > extent.end {

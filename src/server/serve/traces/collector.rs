@@ -1,4 +1,4 @@
-//! Requests to a collector, over one connection that is kept.
+//! Sends requests to a trace collector over one persistent connection.
 
 use std::time::Duration;
 
@@ -17,18 +17,18 @@ use tokio_rustls::TlsConnector;
 
 use super::TraceSettings;
 
-/// For a request and its answer, connecting included.
+/// The timeout for a request and its response, including connecting.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-/// A collector that asks for more patience gets so much.
+/// The cap on the delay that a collector can request.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 const ANSWER_BYTES_MAX: usize = 64 * 1024;
 
-/// Why a request was not taken.
+/// Why a request failed.
 #[derive(Debug)]
 pub(super) struct Failure {
-    /// For the log: nothing of the path, the headers or the answer's body, in which a login may stand.
+    /// The message to log. It contains nothing from the path, the headers or the response body, which may hold credentials.
     pub(super) words: String,
-    /// How long to wait at least before it is sent again; none where that is of no use.
+    /// The minimum delay before a retry, or `None` if a retry is pointless.
     pub(super) retry_after: Option<Duration>,
 }
 
@@ -38,7 +38,7 @@ impl Failure {
     }
 }
 
-/// A connection; dropped, it is closed.
+/// A connection, closed on drop.
 struct Connection {
     requests: SendRequest<Body>,
     _carrier: JoinSet<hyper::Result<()>>,
@@ -62,13 +62,13 @@ impl Collector {
         self.settings.origin()
     }
 
-    /// Sends spans. Gives how many of them were rejected.
+    /// Sends spans and returns how many of them were rejected.
     pub(super) async fn send(&mut self, body: Bytes) -> Result<u64, Failure> {
         let silent = || Failure::passing(format!("no answer within {} s", ANSWER_WITHIN.as_secs()));
         let (connection, answer) = tokio::time::timeout(ANSWER_WITHIN, self.exchange(body))
             .await
             .unwrap_or_else(|_| Err(silent()))?;
-        // The spans are taken, whatever becomes of the rest of the answer.
+        // The spans were accepted, even if reading the rest of the response fails.
         let Ok(Ok(answer)) = tokio::time::timeout(ANSWER_WITHIN, to_bytes(answer, ANSWER_BYTES_MAX)).await
         else {
             return Ok(0);
@@ -77,7 +77,7 @@ impl Collector {
         Ok(otlp::rejected(&answer))
     }
 
-    /// Up to a status that says that they are taken.
+    /// Sends the request and waits for a success status.
     async fn exchange(&mut self, body: Bytes) -> Result<(Connection, Body), Failure> {
         let mut connection = match self.connection.take().filter(|kept| !kept.requests.is_closed()) {
             Some(kept) => kept,
@@ -121,7 +121,7 @@ impl Collector {
     }
 }
 
-/// OTLP names the four answers after which a request may be sent again.
+/// Builds the failure for an error status. OTLP defines four statuses as retryable.
 fn refusal(status: StatusCode, asked: Duration) -> Failure {
     let advice = match status.as_u16() {
         401 | 403 => "; --traces-headers-file gives it a login",

@@ -1,4 +1,4 @@
-//! The thread that takes the spans of all shards out of their queue, and sends them to a collector.
+//! The thread that drains the span queue of all shards and sends the spans to a collector.
 
 mod collector;
 mod settings;
@@ -21,20 +21,20 @@ pub use self::settings::TraceSettings;
 use ringmain_node::traces::otlp::Encoder;
 use ringmain_node::traces::{ExportCounts, Outlet, Span};
 
-/// How often the queue is emptied.
+/// How often the queue is drained.
 const EXPORTED_EVERY: Duration = Duration::from_millis(500);
-/// The queue has room for what shards may make in so many seconds.
+/// The queue holds this many seconds of spans at the maximum rate.
 const QUEUED_SECONDS: usize = 4;
-/// Spans of one request.
+/// Maximum number of spans in one request.
 const SPANS_MAX: usize = 512;
-/// Waits before spans are sent again; then they are dropped.
+/// The delays before each retry. After the last retry, the spans are dropped.
 const RETRIES_AFTER: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(2)];
-/// How long a node that stops goes on sending.
+/// How long a stopping node keeps sending.
 const LAST_SPANS_WITHIN: Duration = Duration::from_millis(500);
-/// A collector that comes and goes is not told of more often.
+/// Minimum interval between warnings about a flapping collector.
 const TOLD_EVERY: Duration = Duration::from_secs(300);
 
-/// The thread, as the node sees it. Dropped, it sends what is left, if that is quickly done, and ends.
+/// The node's handle to the exporter thread. Dropping it sends the remaining spans, within a short timeout, and stops the thread.
 #[derive(Debug)]
 pub(super) struct Exporter {
     outlet: Outlet,
@@ -42,19 +42,19 @@ pub(super) struct Exporter {
     thread: Option<JoinHandle<()>>,
 }
 
-/// What runs on it.
+/// The state of the exporter thread.
 struct Export {
     queue: Receiver<Span>,
     encoder: Encoder,
     collector: Collector,
     counts: Arc<ExportCounts>,
     stopping: watch::Receiver<bool>,
-    /// When the log was last told of a failure, and whether it has been told of a success since.
+    /// When a failure was last logged, and whether a recovery has been logged since.
     told: Option<(Instant, bool)>,
 }
 
 impl Exporter {
-    /// Starts it; the first span connects to the collector.
+    /// Starts the thread. It connects to the collector when the first span arrives.
     pub(super) fn start(
         settings: &TraceSettings,
         (cluster, node): ([u8; 16], NodeId),
@@ -85,14 +85,14 @@ impl Exporter {
                     () = too_late => {}
                 }
             });
-            // The name of the collector may still be looked up.
+            // A DNS lookup of the collector may still be running.
             runtime.shutdown_background();
         };
         let thread = Builder::new().name("traces".to_owned()).spawn(run)?;
         Ok(Self { outlet, stopping, thread: Some(thread) })
     }
 
-    /// For a shard.
+    /// Returns a shard's handle to the queue.
     pub(super) fn outlet(&self) -> Outlet {
         self.outlet.clone()
     }
@@ -101,7 +101,7 @@ impl Exporter {
 impl Drop for Exporter {
     fn drop(&mut self) {
         self.stopping.send_replace(true);
-        // A panic was printed when it happened.
+        // A panic was already printed when it happened.
         drop(self.thread.take().map(JoinHandle::join));
     }
 }
@@ -122,7 +122,7 @@ impl Export {
         }
     }
 
-    /// Waits, unless the node stops. Whether it goes on.
+    /// Sleeps unless the node stops. Returns whether the node is still running.
     async fn pause(&mut self, time: Duration) -> bool {
         timeout(time, self.stopping.wait_for(|&is_stopping| is_stopping)).await.is_err()
     }
@@ -146,7 +146,7 @@ impl Export {
         self.tell(problem);
     }
 
-    /// One line when spans begin to be lost, and one when that is over.
+    /// Logs one line when spans begin to be lost, and one on recovery.
     fn tell(&mut self, problem: Option<String>) {
         let collector = self.collector.origin();
         match (problem, &mut self.told) {
@@ -167,7 +167,7 @@ impl Export {
     }
 }
 
-/// The time since 1970 at which the clock of the shards stood at 0, by the wall clock as it is set now.
+/// Returns the Unix time at which the shards' clock was 0, according to the current wall clock.
 fn zero_nanos() -> u64 {
     let nanos = |clock| {
         let time = clock_gettime(clock);

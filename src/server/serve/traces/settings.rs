@@ -1,4 +1,4 @@
-//! Where a broker sends its spans, and with which login.
+//! The address and credentials of the collector that a broker sends spans to.
 
 use std::fmt;
 use std::fs::File;
@@ -11,18 +11,18 @@ use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 use hyper::http::uri::Authority;
 use ringmain_client::Tls;
 
-/// Where collectors take spans, unless the URL has a path.
+/// The default path, used if the URL has none.
 const PATH: &str = "/v1/traces";
 const HEADERS_BYTES_MAX: u64 = 16 * 1024;
-/// These say what a request is and where it ends.
+/// Headers that the broker sets itself, because they define a request's type and framing.
 const OWN_HEADERS: [&str; 5] =
     ["content-type", "content-length", "content-encoding", "transfer-encoding", "connection"];
 
-/// A collector that takes OTLP over HTTP. Errors and `Debug` repeat nothing in which a login may stand.
+/// A collector that accepts OTLP over HTTP. Errors and `Debug` omit everything that may hold credentials.
 #[derive(Clone)]
 pub struct TraceSettings {
     pub(super) authority: Authority,
-    /// With the query.
+    /// The path, including the query.
     pub(super) path: String,
     pub(super) tls: Option<Tls>,
     pub(super) headers: HeaderMap,
@@ -30,16 +30,16 @@ pub struct TraceSettings {
 }
 
 impl TraceSettings {
-    /// Spans that each shard makes in a second at most, unless it is told otherwise.
+    /// The default maximum of spans per second for each shard.
     pub const RATE_DEFAULT: u32 = 1_000;
-    /// What it can be told. A record takes two.
+    /// The allowed rates. One record produces two spans.
     pub const RATES: std::ops::RangeInclusive<u32> = 2..=10_000;
 
-    /// The collector at `url`, as in `http://127.0.0.1:4318`. With `https` its certificate has to be of the authorities in the PEM file
-    /// `authorities`, or without one, of those that the host trusts.
+    /// Creates settings for the collector at `url`, such as `http://127.0.0.1:4318`. With `https`, its certificate must be signed by an
+    /// authority in the PEM file `authorities`, or by one that the host trusts if there is no file.
     ///
     /// # Errors
-    /// What is wrong with the URL or the authorities.
+    /// Returns what is wrong with the URL or the authorities.
     pub fn new(url: &str, authorities: Option<&Path>) -> Result<Self, String> {
         let (is_encrypted, authority, path) = Self::split(url)?;
         let tls = match (is_encrypted, authorities) {
@@ -54,7 +54,7 @@ impl TraceSettings {
         Ok(Self { authority, path, tls, headers: HeaderMap::new(), spans_per_second: Self::RATE_DEFAULT })
     }
 
-    /// Whether a URL asks for TLS, its host and port, and the path for spans.
+    /// Splits a URL into whether it uses TLS, its host and port, and the path for spans.
     pub fn split(url: &str) -> Result<(bool, Authority, String), String> {
         let expected = || "expected a URL, as in http://127.0.0.1:4318".to_owned();
         let url: Uri = url.parse().map_err(|_| expected())?;
@@ -72,10 +72,10 @@ impl TraceSettings {
         Ok((scheme == "https", authority.clone(), format!("{path}{query}")))
     }
 
-    /// The same; every request has the headers that this file holds now, one a line, as in `Authorization: Bearer …`.
+    /// Reads headers to add to every request from a file, one per line, such as `Authorization: Bearer …`. The file is read once.
     ///
     /// # Errors
-    /// When it cannot be read, or which line is wrong.
+    /// Returns an error if the file cannot be read or a line is invalid.
     pub fn with_headers_file(self, file: &Path) -> Result<Self, String> {
         let mut text = String::new();
         File::open(file)
@@ -87,10 +87,10 @@ impl TraceSettings {
         Ok(Self { headers: parse_headers(&text)?, ..self })
     }
 
-    /// The same; each shard makes no more than so many spans a second.
+    /// Limits the spans that each shard creates per second.
     ///
     /// # Errors
-    /// When that is not among [`RATES`](Self::RATES).
+    /// Returns an error if the rate is outside [`RATES`](Self::RATES).
     pub fn with_rate(self, spans_per_second: u32) -> Result<Self, String> {
         Ok(Self { spans_per_second: Self::check_rate(spans_per_second)?, ..self })
     }
@@ -100,14 +100,14 @@ impl TraceSettings {
         Self::RATES.contains(&rate).then_some(rate).ok_or_else(wrong)
     }
 
-    /// Whether headers leave this host unencrypted.
+    /// Returns whether the headers would leave this host unencrypted.
     pub fn shows_headers(&self) -> bool {
         let is_here =
             self.host() == "localhost" || self.host().parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
         !self.headers.is_empty() && self.tls.is_none() && !is_here
     }
 
-    /// The URL without its path.
+    /// Returns the URL without its path.
     pub fn origin(&self) -> String {
         format!("{}://{}", if self.tls.is_some() { "https" } else { "http" }, self.authority)
     }

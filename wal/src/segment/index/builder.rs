@@ -6,19 +6,19 @@ use ringmain_wire::ids::{Offset, TimestampMs};
 use super::{Index, IndexEntry};
 use crate::state::SegmentExtent;
 
-/// An index never has as many entries: at this number every second one is dropped.
+/// When an index reaches this many entries, every second one is dropped.
 pub(super) const ENTRIES_MAX: usize = 4096;
-/// Bytes of the segment between two entries, to begin with.
+/// The initial distance between two entries, in segment bytes.
 pub(super) const INTERVAL_BYTES: u64 = 64 << 10;
 
 const _: () = assert!(ENTRIES_MAX.is_multiple_of(2), "the last entry survives the thinning");
 
-/// The index of a segment that grows. It can be asked at any time.
+/// The index of a growing segment. It can be queried at any time.
 #[derive(Clone, Debug)]
 pub struct IndexBuilder {
     index: Index,
     interval_bytes: u64,
-    /// Where the last entry's batch starts; the segment's start before the first.
+    /// The position of the last entry's batch, or the segment's start if there is no entry yet.
     indexed_position: u64,
     segment_bytes: u64,
     end: Offset,
@@ -39,8 +39,8 @@ impl IndexBuilder {
         }
     }
 
-    /// The index of a segment whose first batches nobody looks at again: reading starts at the first of them, or at one
-    /// appended from now on.
+    /// Resumes indexing a segment without rescanning its existing batches. Scans start at the segment's start, or at a batch appended from
+    /// now on.
     #[must_use]
     pub fn resume(settled: &SegmentExtent) -> Self {
         Self {
@@ -63,10 +63,10 @@ impl IndexBuilder {
         self.max_timestamp
     }
 
-    /// Takes note of the batch that starts at `position` of the segment, in bytes.
+    /// Records the batch that starts at byte `position` of the segment.
     ///
     /// # Panics
-    /// When the batch does not lie right behind the one before, or begins before its end.
+    /// Panics if the batch does not directly follow the previous one, or its base offset is below that one's end.
     pub fn append(&mut self, header: &BatchHeader, position: u64) {
         assert_eq!(position, self.segment_bytes, "batches of a segment lie back to back");
         assert!(header.base_offset >= self.end, "offsets of a segment rise");
@@ -86,7 +86,7 @@ impl IndexBuilder {
         self.max_timestamp = self.max_timestamp.max(header.max_timestamp);
     }
 
-    /// Drops every second entry, the first among them, and makes new ones half as often.
+    /// Drops every second entry, starting with the first, and doubles the interval.
     fn thin(&mut self) {
         let mut is_kept = true;
         self.index.entries.retain(|_| {

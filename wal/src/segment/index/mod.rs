@@ -1,6 +1,6 @@
-//! The sparse index of a segment: from where to read for an offset or a time.
+//! The sparse index of a segment, which gives the position from which to scan for an offset or a timestamp.
 //!
-//! On disk a header of 48 bytes and the entries, 24 bytes each, integers little endian, zeroes to the block behind them:
+//! On disk it is a header of 48 bytes and the entries, 24 bytes each, zero-padded to a whole block. Integers are little endian:
 //!
 //! | bytes | field | bytes | field |
 //! |---|---|---|---|
@@ -9,10 +9,10 @@
 //! | 12..16 | CRC-32C of all else in header and entries | 40..44 | CRC-32C of the segment's bytes |
 //! | 16..24 | bytes of the segment | 44..48 | number of entries |
 //!
-//! An entry is base offset, position and largest timestamp before it, 8 bytes each.
+//! An entry is a base offset, a position and the largest timestamp before it, 8 bytes each.
 //!
-//! Behind the entries stand a number that says how timestamps were found, and a CRC-32C of it that goes on from the header's, 4
-//! bytes each. Versions that took them from the headers of batches neither write nor read that: some producers leave them open.
+//! The entries are followed by a number that says how timestamps were determined, and its CRC-32C seeded with the header's, 4 bytes each.
+//! Older versions neither write nor read this. They took timestamps from batch headers, which some producers leave unset.
 
 mod builder;
 
@@ -32,15 +32,15 @@ const MAGIC: [u8; 8] = *b"RMSEGIDX";
 const CRC_PLACE: usize = 12;
 const HEADER_BYTES: usize = 48;
 const ENTRY_BYTES: usize = 24;
-/// Timestamps are those of the records.
+/// Marks an index whose timestamps were taken from the records.
 const TIMES_OF_RECORDS: [u8; 4] = 1_u32.to_le_bytes();
 const TIMES_BYTES: usize = 8;
 
-/// The longest file that an index can be, in bytes: whole blocks.
+/// The maximum size of an index file, in whole blocks.
 pub const INDEX_FILE_BYTES_MAX: usize =
     round_up(HEADER_BYTES + builder::ENTRIES_MAX * ENTRY_BYTES + TIMES_BYTES);
 
-/// A batch of the segment that reading can start with.
+/// A batch of the segment at which a scan can start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IndexEntry {
     /// The batch's base offset.
@@ -51,7 +51,7 @@ pub struct IndexEntry {
     pub max_timestamp_before: TimestampMs,
 }
 
-/// What an index says of its segment as a whole.
+/// An index's summary of its whole segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IndexFooter {
     /// Bytes of the segment.
@@ -64,7 +64,7 @@ pub struct IndexFooter {
     pub segment_crc: u32,
 }
 
-/// Entries of a segment, far enough apart to be few, in the order of offsets and positions.
+/// The sparse entries of a segment, ordered by offset and position.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Index {
     entries: Vec<IndexEntry>,
@@ -77,21 +77,21 @@ impl Index {
         &self.entries
     }
 
-    /// Where to start reading to come to `offset`, in bytes: the last known batch that does not begin behind it.
+    /// Returns the byte position from which to scan for `offset`: that of the last indexed batch that begins at or before it.
     #[must_use]
     pub fn position_for(&self, offset: Offset) -> u64 {
         self.position_before(self.entries.partition_point(|entry| entry.base <= offset))
     }
 
-    /// Where to start reading to come to the first batch with a timestamp at or after `timestamp`, in bytes: every batch
-    /// before that place has only smaller ones.
+    /// Returns the byte position from which to scan for the first batch with a timestamp at or after `timestamp`. All earlier batches have
+    /// only smaller ones.
     #[must_use]
     pub fn position_for_timestamp(&self, timestamp: TimestampMs) -> u64 {
         self.position_before(self.entries.partition_point(|entry| entry.max_timestamp_before < timestamp))
     }
 
-    /// The file beside the segment that `footer` describes: whole blocks. Entries behind its bytes, of batches that were
-    /// cut off, are left out.
+    /// Encodes the index file, in whole blocks, for the segment that `footer` describes. Omits the entries of truncated batches beyond its
+    /// end.
     #[must_use]
     pub fn encode(&self, footer: IndexFooter) -> Vec<u8> {
         let kept = self.entries.partition_point(|entry| entry.position < footer.segment_bytes);
@@ -116,10 +116,10 @@ impl Index {
         bytes
     }
 
-    /// The index in `bytes`, a whole file or more.
+    /// Decodes the index in `bytes`, which hold at least a whole file.
     ///
     /// # Errors
-    /// When it cannot be relied on; it is built again from the segment then.
+    /// Returns an error if the index is unreliable. It is then rebuilt from the segment.
     pub fn decode(bytes: &[u8]) -> Result<(Self, IndexFooter), IndexDamage> {
         if !bytes.starts_with(&MAGIC) {
             return Err(IndexDamage::NotAnIndex);
@@ -142,8 +142,8 @@ impl Index {
         if is_in_order(&entries, &footer) { Ok((Self { entries }, footer)) } else { Err(IndexDamage::Order) }
     }
 
-    /// Whether the timestamps of the index in `bytes`, which can be [decoded](Self::decode), are those of the records. Else a version
-    /// wrote it that took them from the headers of batches, and may have too small ones.
+    /// Returns whether the [decodable](Self::decode) index in `bytes` has its timestamps from the records. Otherwise an older version took
+    /// them from batch headers, and they may be too small.
     #[must_use]
     pub fn has_times_of_records(bytes: &[u8]) -> bool {
         let entries = bytes.get(..HEADER_BYTES).map(|header| u32_at(header, HEADER_BYTES - 4) as usize);
@@ -152,31 +152,31 @@ impl Index {
         found.is_some_and(|found| *found == times_of_records(u32_at(bytes, CRC_PLACE)))
     }
 
-    /// Whether searches for a timestamp may begin elsewhere than at the segment's start.
+    /// Returns whether timestamp searches may start later than the segment's start.
     #[must_use]
     pub fn knows_times(&self) -> bool {
         self.entries.first().is_none_or(|first| first.max_timestamp_before < TimestampMs(i64::MAX))
     }
 
-    /// The same index where timestamps cannot be relied on: every search for one begins at the segment's start.
+    /// Returns the index with its timestamps discarded, so that every timestamp search starts at the segment's start.
     #[must_use]
     pub fn without_times(mut self) -> Self {
         self.entries.iter_mut().for_each(|entry| entry.max_timestamp_before = TimestampMs(i64::MAX));
         self
     }
 
-    /// The position of the entry before the one in this place; the segment's start if there is none.
+    /// Returns the position of the entry before the given one, or the segment's start if there is none.
     fn position_before(&self, place: usize) -> u64 {
         place.checked_sub(1).map_or(0, |place| self.entries[place].position)
     }
 }
 
-/// Why an index cannot be relied on.
+/// The reason why an index is unreliable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IndexDamage {
     /// The magic is missing.
     NotAnIndex,
-    /// The file is shorter than it says.
+    /// The file is shorter than its header claims.
     Bounds,
     /// The CRC does not match.
     Crc,
@@ -185,7 +185,7 @@ pub enum IndexDamage {
         /// The version found.
         found: u32,
     },
-    /// The entries are not in order, or not within the segment: a bug of the writer.
+    /// The entries are out of order or outside the segment, which is a bug in the writer.
     Order,
 }
 
@@ -205,7 +205,7 @@ impl fmt::Display for IndexDamage {
 
 impl core::error::Error for IndexDamage {}
 
-/// Footer and entries, from behind the CRC on.
+/// Decodes the footer and the entries, which follow the CRC.
 fn decode_fields(reader: &mut Reader<'_>) -> Option<(IndexFooter, Vec<IndexEntry>)> {
     let footer = IndexFooter {
         segment_bytes: reader.u64()?,
@@ -230,7 +230,7 @@ fn is_in_order(entries: &[IndexEntry], footer: &IndexFooter) -> bool {
         && entries.last().is_none_or(|last| last.max_timestamp_before <= footer.max_timestamp)
 }
 
-/// What says that timestamps are those of the records, behind an index with this CRC.
+/// Returns the trailer that marks the timestamps as taken from the records, for an index with this CRC.
 fn times_of_records(crc: u32) -> [u8; TIMES_BYTES] {
     let mut bytes = [0; TIMES_BYTES];
     let (times, times_crc) = bytes.split_at_mut(TIMES_OF_RECORDS.len());
@@ -239,7 +239,7 @@ fn times_of_records(crc: u32) -> [u8; TIMES_BYTES] {
     bytes
 }
 
-/// The CRC of header and entries, all but the CRC's own bytes.
+/// Returns the CRC of header and entries, excluding the CRC field.
 fn crc(bytes: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&bytes[..CRC_PLACE]), &bytes[CRC_PLACE + 4..])
 }

@@ -15,7 +15,7 @@ pub(super) fn compress(input: &[u8], out: &mut Vec<u8>) {
 }
 
 pub(super) fn decompress(input: &[u8], output: &mut BoundedOutput<'_>) -> Result<(), Fault> {
-    // One byte more than allowed tells a stream that is too long from one that just fits.
+    // Read one byte more than allowed, to distinguish a stream that is too long from one that just fits.
     let read_max = (output.room() as u64).saturating_add(1);
     let decoded = MultiGzDecoder::new(input).take(read_max).read_to_end(output.bytes);
     if output.bytes.len() > output.end_max {

@@ -25,7 +25,7 @@ const CHECKSUM_BYTES: usize = 4;
 const CONTENT_SIZE_BYTES: usize = 8;
 const HEADER_CHECKSUM_BYTES: usize = 1;
 
-/// Set in a block's length when its bytes are stored as they are.
+/// Set in a block's length if the block is stored uncompressed.
 const BLOCK_STORED: u32 = 1 << 31;
 /// How far back a linked block refers.
 const WINDOW_BYTES: usize = 64 * 1024;
@@ -33,7 +33,7 @@ const WINDOW_BYTES: usize = 64 * 1024;
 const EXPANSION_MAX: usize = 255;
 
 pub(super) fn compress(input: &[u8], out: &mut Vec<u8>) {
-    // What Kafka's own producer writes; its consumer reads no linked blocks.
+    // This matches Kafka's own producer. Its consumer cannot read linked blocks.
     let frame = FrameInfo::new().block_size(BlockSize::Max64KB).block_mode(BlockMode::Independent);
     let mut encoder = FrameEncoder::with_frame_info(frame, out);
     encoder.write_all(input).expect("a Vec takes every write");

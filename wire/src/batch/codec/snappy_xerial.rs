@@ -1,7 +1,7 @@
-//! Snappy blocks in the framing of snappy-java (xerial), which Kafka clients write; raw Snappy is read too.
+//! Snappy blocks in the framing of snappy-java (xerial), which Kafka clients write. Raw Snappy is read too.
 //!
-//! Framing: 16 bytes of header, then blocks, each behind its length as a big-endian `i32`. Clients that write raw
-//! Snappy exist, and snappy-java reads both, so both are read here.
+//! The framing is a 16-byte header followed by blocks, each prefixed with its length as a big-endian `i32`. Some clients write raw Snappy
+//! and snappy-java reads both, so this module does too.
 
 use snap::raw::{Decoder, Encoder, decompress_len, max_compress_len};
 
@@ -10,9 +10,9 @@ use super::{BoundedOutput, Fault};
 const MAGIC: &[u8; 8] = b"\x82SNAPPY\0";
 /// Version and oldest compatible version, both 1.
 const VERSIONS: [u8; 8] = [0, 0, 0, 1, 0, 0, 0, 1];
-/// What snappy-java writes.
+/// The block size that snappy-java writes.
 const BLOCK_BYTES: usize = 32 * 1024;
-/// The densest element of Snappy is a copy of 64 bytes in 3.
+/// Maximum expansion ratio: the densest Snappy element encodes a copy of 64 bytes in 3.
 const EXPANSION_MAX: usize = 22;
 
 pub(super) fn compress(input: &[u8], out: &mut Vec<u8>) {
@@ -33,7 +33,7 @@ pub(super) fn decompress(input: &[u8], output: &mut BoundedOutput<'_>) -> Result
     let Some(framed) = input.strip_prefix(MAGIC) else {
         return decompress_block(input, output);
     };
-    // The versions only ever were 1, and readers in the field do not look at them.
+    // The versions have always been 1, and existing readers ignore them.
     let Some((_versions, mut rest)) = framed.split_at_checked(VERSIONS.len()) else {
         return Err(Fault::Malformed);
     };
@@ -52,7 +52,7 @@ pub(super) fn decompress(input: &[u8], output: &mut BoundedOutput<'_>) -> Result
 
 fn decompress_block(block: &[u8], output: &mut BoundedOutput<'_>) -> Result<(), Fault> {
     let claimed_bytes = decompress_len(block).map_err(|_| Fault::Malformed)?;
-    // A block cannot hold what it claims: nothing is allocated for it.
+    // Reject a block that cannot hold what it claims before allocating anything for it.
     if claimed_bytes > block.len().saturating_mul(EXPANSION_MAX) {
         return Err(Fault::Malformed);
     }

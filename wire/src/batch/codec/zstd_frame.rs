@@ -5,10 +5,10 @@ use zstd::zstd_safe::{self, CLEVEL_DEFAULT, DCtx, compress_bound, get_frame_cont
 
 use super::{BoundedOutput, Fault};
 
-/// Output space for a frame that does not say its size, as a multiple of its own.
+/// Initial output space for a frame that does not declare its size, as a multiple of the input size.
 const EXPANSION_GUESS: usize = 4;
-/// Smallest and largest first output space. A frame's claim is believed up to the largest: a longer output has to
-/// grow by being there.
+/// Bounds of the initial output space. A frame's declared size is trusted up to the upper bound; beyond it, the space grows only with
+/// actual output.
 const FIRST_SPACE_BYTES: core::ops::RangeInclusive<usize> = 4 * 1024..=1024 * 1024;
 
 pub(super) fn compress(input: &[u8], out: &mut Vec<u8>) {
@@ -19,9 +19,9 @@ pub(super) fn compress(input: &[u8], out: &mut Vec<u8>) {
     out.truncate(start + compressed_bytes);
 }
 
-/// Decompresses in one shot: then the output is its own window, so that a frame that declares a window of gigabytes
-/// costs nothing, and one of the highest levels is read within the same bound as any other. A frame that does not say
-/// its size is tried with space that doubles, which costs at most three times its decoding.
+/// Decompresses in one shot, so that the output is its own window. A frame that declares a window of gigabytes then costs nothing, and the
+/// highest levels are read within the same bound as any other. A frame that does not declare its size is retried with doubling space, which
+/// costs at most three times its decoding.
 pub(super) fn decompress(input: &[u8], output: &mut BoundedOutput<'_>) -> Result<(), Fault> {
     let claimed_bytes = get_frame_content_size(input).map_err(|_| Fault::Malformed)?;
     let wanted_bytes = match claimed_bytes {

@@ -1,4 +1,4 @@
-//! Arrays whose elements may be written before the rest of their message: a long answer is made bit by bit.
+//! Arrays whose elements can be encoded before the rest of the message, so that a long response can be built incrementally.
 
 use core::fmt;
 use core::ops::Deref;
@@ -8,35 +8,35 @@ use bytes::Bytes;
 use super::{DecodeError, Field, Reader, Writer};
 use crate::kafka::Api;
 
-/// From this size on, what was written is sent from where it is.
+/// Once this many bytes are encoded, they become a chunk that is sent without copying.
 const PIECE_BYTES: usize = 64 * 1024;
 
-/// An array of an answer.
+/// An array in a response.
 #[derive(Clone, PartialEq)]
 pub enum Elements<T> {
-    /// They stand in the message. Those that arrive always do.
+    /// Elements held in the message. Decoded arrays always use this variant.
     Within(Vec<T>),
-    /// They are written already, in the message's version.
+    /// Elements that are already encoded, in the message's version.
     Written(Written),
 }
 
-/// Elements that one array is to have, as they are sent.
+/// The encoded elements of one array.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Written {
     api: Api,
     pieces: Vec<Bytes>,
-    /// Behind the pieces.
+    /// Holds the bytes that follow `pieces`.
     writer: Writer,
     count: usize,
 }
 
 impl Written {
-    /// None yet, for an answer of this version.
+    /// Creates an empty array for a response of this API and version.
     pub fn new(api: Api, version: i16) -> Self {
         Self { api, pieces: Vec::new(), writer: begin(api, version), count: 0 }
     }
 
-    /// Writes the next one.
+    /// Encodes and appends an element.
     #[expect(private_bounds, reason = "what can stand in a field is an element")]
     pub fn push<'a, T: Field<'a>>(&mut self, element: &T) {
         element.write(&mut self.writer);
@@ -47,12 +47,12 @@ impl Written {
         }
     }
 
-    /// How many they are.
+    /// Returns the number of elements.
     pub fn count(&self) -> usize {
         self.count
     }
 
-    /// Bytes that they take.
+    /// Returns the encoded size in bytes.
     pub fn bytes(&self) -> usize {
         self.pieces.iter().map(Bytes::len).sum::<usize>() + self.writer.written().len()
     }
@@ -106,7 +106,7 @@ impl<'e, T> IntoIterator for &'e Elements<T> {
     }
 }
 
-/// Those that stand in the message: the others cannot be looked at any more.
+/// Exposes the elements held in the message. An array that is already encoded appears empty.
 impl<T> Deref for Elements<T> {
     type Target = [T];
 

@@ -1,40 +1,40 @@
-//! Why bytes are not the message that they should be.
+//! Errors from decoding a message.
 
 use core::fmt;
 
 use crate::kafka::Api;
 
-/// What is wrong with a message that arrived. The peer is to blame, and nothing is known of its request.
+/// The reason a received message is malformed. The peer is at fault, and nothing is known about its request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DecodeError {
-    /// The bytes end within a field, or before all that a count announces can have been there.
+    /// The input ends inside a field, or is too short for the declared number of elements.
     Truncated {
-        /// Fewest bytes that the field or the elements take.
+        /// Minimum size of the field or the elements, in bytes.
         needed_bytes: usize,
         /// Bytes that are left.
         left_bytes: usize,
     },
-    /// A negative length that does not mean null, or a text above 32,767 bytes.
+    /// A negative length that does not mean null, or a string longer than 32,767 bytes.
     Length {
-        /// The length as it stands.
+        /// The decoded length.
         length: i64,
     },
     /// A variable-length number of more than 32 bits.
     Varint,
-    /// Null where a value has to be.
+    /// Null in a field that is not nullable.
     Null,
-    /// A text that is not UTF-8.
+    /// A string that is not valid UTF-8.
     Text,
     /// More elements than one request may have.
     TooManyElements {
-        /// How many it may have.
+        /// The limit.
         elements_max: u32,
     },
-    /// A tagged field does not fill the bytes that it announces.
+    /// A tagged field is shorter than its declared size.
     TaggedField {
         /// Its tag.
         tag: u32,
-        /// Bytes that are left of it.
+        /// Bytes of the field that were not consumed.
         left_bytes: usize,
     },
     /// No API has this key.

@@ -1,4 +1,4 @@
-//! What can stand in a field, and how it is read and written.
+//! The types of message fields, with their decoding and encoding.
 
 use core::ops::RangeBounds;
 use std::borrow::Cow;
@@ -7,16 +7,16 @@ use super::{DecodeError, Reader, Writer};
 use crate::ids::TopicId;
 use crate::kafka::ErrorCode;
 
-/// A value of a message.
+/// A value that can be a field of a message.
 pub(in crate::kafka) trait Field<'a>: Sized {
-    /// Fewest bytes that one takes, whatever the version. Bounds how many can follow a count.
+    /// Minimum encoded size in any version. Used to bound the element count of an array.
     const BYTES_MIN: usize;
 
     fn read(reader: &mut Reader<'a>) -> Result<Self, DecodeError>;
 
     fn write(&self, writer: &mut Writer);
 
-    /// A value or null. What has a length writes null as one; a structure has a byte in front that says which it is.
+    /// Reads a nullable value. Length-prefixed types encode null in the length; structures have a leading presence byte.
     fn read_nullable(reader: &mut Reader<'a>) -> Result<Option<Self>, DecodeError> {
         if i8::read(reader)? < 0 { Ok(None) } else { Self::read(reader).map(Some) }
     }
@@ -33,12 +33,12 @@ pub(in crate::kafka) trait Field<'a>: Sized {
     }
 }
 
-/// Whether a field of `versions` is there in `version`.
+/// Returns whether a field that exists in `versions` is present in `version`.
 pub(in crate::kafka) fn covers(versions: impl RangeBounds<i16>, version: i16) -> bool {
     versions.contains(&version)
 }
 
-/// Whether a tagged field has to be written.
+/// Returns whether a tagged field differs from its default and so must be written.
 pub(in crate::kafka) fn differs<T: PartialEq>(value: &T, default: T) -> bool {
     *value != default
 }
@@ -52,7 +52,7 @@ pub(in crate::kafka) fn read_maybe_null<'a, T: Field<'a>>(
     if value.is_none() && !may_be_null { Err(DecodeError::Null) } else { Ok(value) }
 }
 
-/// Writes a value in a version that has no null there: nothing is written as empty.
+/// Writes a value in a version in which the field is not nullable: `None` is written as empty.
 pub(in crate::kafka) fn write_present<'a, T: Field<'a> + Default>(value: &Option<T>, writer: &mut Writer) {
     match value {
         Some(value) => value.write(writer),

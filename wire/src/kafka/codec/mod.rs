@@ -1,4 +1,4 @@
-//! How Kafka writes numbers, texts, arrays and tagged fields, and the table from which messages are derived.
+//! Kafka's encoding of numbers, strings, arrays and tagged fields, and the table macro from which messages are derived.
 
 mod elements;
 mod error;

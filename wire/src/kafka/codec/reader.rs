@@ -1,20 +1,20 @@
-//! Takes fields from the front of a message, never more than there is.
+//! Reads fields from the front of a message, with bounds checks.
 
 use super::{DecodeError, RepairedTexts};
 
-/// Elements that all arrays of a request may have together: a request of 16,000 partitions has a quarter of it.
+/// Maximum total number of array elements in a request. A request for 16,000 partitions uses a quarter of it.
 pub const ELEMENTS_MAX: u32 = 128 * 1024;
 
-/// Longest text; Kafka's own limit, which flexible versions have too.
+/// Maximum string length. This is Kafka's limit, which also applies to flexible versions.
 const TEXT_BYTES_MAX: usize = i16::MAX as usize;
 
-/// As many whole characters as fit into that.
+/// Truncates `text` to `TEXT_BYTES_MAX` at a character boundary.
 pub(super) fn cut(text: &str) -> &str {
     let end = (0..=TEXT_BYTES_MAX.min(text.len())).rfind(|&end| text.is_char_boundary(end));
     &text[..end.unwrap_or(0)]
 }
 
-/// What is left of a message of a known version.
+/// A cursor over the unread part of a message of a known version.
 #[derive(Debug)]
 pub(in crate::kafka) struct Reader<'a> {
     bytes: &'a [u8],
@@ -22,17 +22,17 @@ pub(in crate::kafka) struct Reader<'a> {
     flexible: bool,
     elements_left: u32,
     elements_max: u32,
-    /// Where texts are kept that are not UTF-8; without it there must be none.
+    /// Storage for strings that are not valid UTF-8. If `None`, such strings are an error.
     repaired: Option<&'a RepairedTexts>,
 }
 
 impl<'a> Reader<'a> {
-    /// Reads `bytes` as a message of `version`, whose arrays may have `elements_max` elements together.
+    /// Creates a reader for a message of `version` whose arrays may have `elements_max` elements in total.
     pub(in crate::kafka) fn new(bytes: &'a [u8], version: i16, flexible: bool, elements_max: u32) -> Self {
         Self { bytes, version, flexible, elements_left: elements_max, elements_max, repaired: None }
     }
 
-    /// Takes texts that are not UTF-8 as Kafka does, and keeps them in `repaired`.
+    /// Makes the reader decode invalid UTF-8 lossily, as Kafka does, storing the strings in `repaired`.
     pub(in crate::kafka) fn repairing(self, repaired: &'a RepairedTexts) -> Self {
         Self { repaired: Some(repaired), ..self }
     }
@@ -41,7 +41,7 @@ impl<'a> Reader<'a> {
         self.version
     }
 
-    /// What nobody has read yet.
+    /// Returns the unread bytes.
     pub(in crate::kafka) fn rest(&self) -> &'a [u8] {
         self.bytes
     }
@@ -62,7 +62,7 @@ impl<'a> Reader<'a> {
         Ok(taken)
     }
 
-    /// An unsigned number of 7 bits a byte, the lowest first.
+    /// Reads an unsigned varint: 7 bits per byte, least significant first.
     pub(in crate::kafka) fn varint(&mut self) -> Result<u32, DecodeError> {
         let mut value = 0_u64;
         for place in 0..5 {
@@ -75,7 +75,7 @@ impl<'a> Reader<'a> {
         Err(DecodeError::Varint)
     }
 
-    /// A text, whose length has 16 bits except in flexible versions.
+    /// Reads a string. Its length prefix has 16 bits, except in flexible versions.
     pub(in crate::kafka) fn text(&mut self) -> Result<Option<&'a str>, DecodeError> {
         let length =
             if self.flexible { self.compact_length()? } else { i64::from(i16::from_be_bytes(self.array()?)) };
@@ -92,13 +92,13 @@ impl<'a> Reader<'a> {
         Ok(Some(cut(text)))
     }
 
-    /// Bytes behind their length.
+    /// Reads length-prefixed bytes.
     pub(in crate::kafka) fn bytes(&mut self) -> Result<Option<&'a [u8]>, DecodeError> {
         let length = self.length()?;
         present(length)?.map(|length| self.take(length)).transpose()
     }
 
-    /// How many elements follow, of which each takes `element_bytes_min` bytes at least.
+    /// Reads the element count of an array whose elements take at least `element_bytes_min` bytes each.
     pub(in crate::kafka) fn count(&mut self, element_bytes_min: usize) -> Result<Option<usize>, DecodeError> {
         let length = self.length()?;
         let Some(count) = present(length)? else { return Ok(None) };
@@ -111,8 +111,8 @@ impl<'a> Reader<'a> {
         Ok(Some(count))
     }
 
-    /// The tagged fields that end every structure of a flexible version. `read` says whether it knows the field; those
-    /// that it does not know are passed over. Compiled once for all structures, most of which have none.
+    /// Reads the tagged fields that end every structure in a flexible version. `read` returns whether it knows the field; unknown fields
+    /// are skipped. Compiled once for all structures, most of which have no tagged fields.
     pub(in crate::kafka) fn tagged_fields(
         &mut self,
         read: &mut dyn FnMut(u32, &mut Self) -> Result<bool, DecodeError>,
@@ -138,7 +138,7 @@ impl<'a> Reader<'a> {
         if self.flexible { self.compact_length() } else { Ok(i64::from(i32::from_be_bytes(self.array()?))) }
     }
 
-    /// Flexible versions write a length as the number after it, and null as 0.
+    /// Reads a compact length: flexible versions encode the length plus one, and null as 0.
     fn compact_length(&mut self) -> Result<i64, DecodeError> {
         Ok(i64::from(self.varint()?) - 1)
     }
@@ -148,7 +148,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The length of what is there; null is written as -1.
+/// Converts a decoded length, mapping -1 (null) to `None`.
 fn present(length: i64) -> Result<Option<usize>, DecodeError> {
     match length {
         -1 => Ok(None),

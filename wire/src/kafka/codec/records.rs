@@ -2,12 +2,12 @@
 
 use super::{DecodeError, Field, Reader, Writer};
 
-/// The record batches of a partition, back to back. Null is read as none, and never written: librdkafka fails on it.
+/// The concatenated record batches of a partition. Null is read as empty and is never written, because librdkafka fails on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Records<'a> {
-    /// They stand in the message. Those that arrive always do.
+    /// Batches held in the message. Decoded messages always use this variant.
     Within(&'a [u8]),
-    /// So many bytes, which are sent from where they are, between pieces of the message:
+    /// A placeholder for this many bytes, which are sent without copying between slices of the message. See
     /// [`Encoded::weave`](super::Encoded::weave).
     Apart(u32),
 }

@@ -1,16 +1,16 @@
-//! Texts that arrived as something else than UTF-8, as Kafka reads them.
+//! Storage for strings that were not valid UTF-8 and were decoded lossily, as Kafka does.
 
 use core::cell::OnceCell;
 
-/// Texts of one request that were not UTF-8, with U+FFFD in place of what is none. Kafka reads them so: a client that takes Latin-1 for
-/// UTF-8 gets an answer.
+/// The strings of one request that were not valid UTF-8, with U+FFFD replacing invalid sequences. Kafka decodes them the same way, so a
+/// client that sends Latin-1 still gets a response.
 #[derive(Debug, Default)]
 pub struct RepairedTexts {
     first: OnceCell<Box<(String, Self)>>,
 }
 
 impl RepairedTexts {
-    /// Keeps what `bytes` are read as. Gives that and where the next one is to be kept.
+    /// Stores the lossy decoding of `bytes`. Returns the string and the list node in which to store the next one.
     pub(super) fn keep(&self, bytes: &[u8]) -> (&str, &Self) {
         let mut end = self;
         while let Some(kept) = end.first.get() {
@@ -22,7 +22,7 @@ impl RepairedTexts {
     }
 }
 
-/// One after the other: a request may have more of them than a stack has room for.
+/// Drops the list iteratively: a request may have enough strings for recursion to overflow the stack.
 impl Drop for RepairedTexts {
     fn drop(&mut self) {
         let mut next = self.first.take();

@@ -1,21 +1,20 @@
-//! The table that describes the messages of an API, and what is derived from it: structures, defaults, decode, encode.
+//! The macro that derives structures, defaults, decoding and encoding from a table describing the messages of an API.
 //!
-//! Fields stand in the order in which Kafka writes them, under its names. In brackets behind a type stands what differs
-//! between versions:
+//! Fields are listed in Kafka's wire order and use Kafka's names. A rule in brackets after the type describes differences between versions:
 //!
 //! | rule | the field |
 //! |---|---|
-//! | none | is there in every version |
-//! | `[3..]`, `[..=12]` | is there in these versions; elsewhere it is not written and has its default when read |
-//! | `[3.., else -1]` | has another default than zero, empty or none |
-//! | `[.., null 1..]` | can be null in some versions only; in others none is written as empty |
+//! | none | is present in every version |
+//! | `[3..]`, `[..=12]` | is present in these versions; in others it is not written and is read as its default |
+//! | `[3.., else -1]` | has a default other than zero, empty or `None` |
+//! | `[.., null 1..]` | is nullable in some versions only; in others `None` is written as empty |
 //! | `[12.., tag 0]` | is a tagged field: it is written only if it differs from its default |
 //!
-//! All of it is `#[inline]` so that no more is compiled than is used.
+//! Everything is `#[inline]` so that only the code that is used gets compiled.
 //!
-//! Texts of requests are `&str`, those of answers `Cow<str>`, so that an answer can be given texts made for it.
+//! Strings are `&str` in requests and `Cow<str>` in responses, so that a response can own strings built for it.
 
-/// Derives everything from the table of an API.
+/// Derives the message types and their codecs from the table of an API.
 macro_rules! table {
     (
         $api:ident => $request:ident $(<$request_life:lifetime>)?, $response:ident $(<$response_life:lifetime>)?;
@@ -123,7 +122,7 @@ macro_rules! table {
     };
 }
 
-/// What the documentation says of a field's versions.
+/// Expands to the documentation line that lists a field's versions.
 macro_rules! versions_told {
     () => {
         "In every version."
@@ -133,7 +132,7 @@ macro_rules! versions_told {
     };
 }
 
-/// The value of a field that is not there.
+/// Expands to the value of an absent field.
 macro_rules! default_of {
     ($versions:expr, else $default:expr) => {
         $default
@@ -146,7 +145,7 @@ macro_rules! default_of {
     };
 }
 
-/// Fewest bytes of a field: none if a version may lack it.
+/// Expands to the minimum encoded size of a field: 0 if it can be absent.
 macro_rules! bytes_of {
     ($life:lifetime, $type:ty) => {
         <$type as $crate::kafka::codec::Field<$life>>::BYTES_MIN
@@ -162,7 +161,7 @@ macro_rules! bytes_of {
     };
 }
 
-/// The value of a field; its default where the version has none, and until tagged fields are read.
+/// Reads a field. Yields the default if the version lacks the field, and for tagged fields, which are read later.
 macro_rules! read_field {
     ($reader:ident) => {
         $crate::kafka::codec::Field::read($reader)?

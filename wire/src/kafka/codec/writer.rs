@@ -1,34 +1,34 @@
-//! Appends fields to a message, and keeps the places where record batches belong that are sent from where they are.
+//! Appends fields to a message and records the positions of record batches that are sent without copying.
 
 use bytes::Bytes;
 
 use super::reader::cut;
 use crate::kafka::frame::SIZE_BYTES;
 
-/// Room for most answers, so that they are encoded with one allocation.
+/// Initial capacity, large enough to encode most responses with one allocation.
 const CAPACITY: usize = 256;
 
-/// A frame in the making.
+/// A frame being encoded.
 #[derive(Clone, Debug, PartialEq)]
 pub(in crate::kafka) struct Writer {
     bytes: Vec<u8>,
     version: i16,
     flexible: bool,
     places: Vec<usize>,
-    /// With their places.
+    /// Pre-encoded chunks, each with its position in `bytes`.
     pieces: Vec<(usize, Bytes)>,
     bytes_apart: usize,
 }
 
 impl Writer {
-    /// Begins a frame with room for its size.
+    /// Starts a frame, reserving space for the size prefix.
     pub(in crate::kafka) fn new(version: i16) -> Self {
         let mut bytes = Vec::with_capacity(CAPACITY);
         bytes.extend([0; SIZE_BYTES]);
         Self { bytes, version, flexible: false, places: Vec::new(), pieces: Vec::new(), bytes_apart: 0 }
     }
 
-    /// Whether what follows is written as flexible versions do.
+    /// Sets whether subsequent fields use the encoding of flexible versions.
     pub(in crate::kafka) fn set_flexible(&mut self, flexible: bool) {
         self.flexible = flexible;
     }
@@ -50,7 +50,7 @@ impl Writer {
         self.bytes.push(rest as u8);
     }
 
-    /// A text; what is too long for the wire is cut.
+    /// Writes a string, truncating it if it is too long for the protocol.
     pub(in crate::kafka) fn text(&mut self, text: Option<&str>) {
         let text = text.map(cut);
         match text {
@@ -61,10 +61,10 @@ impl Writer {
         self.put(text.unwrap_or_default().as_bytes());
     }
 
-    /// The length of bytes or an array.
+    /// Writes the length of a byte string or an array.
     ///
     /// # Panics
-    /// When it does not fit 31 bits: no message comes near.
+    /// Panics if the length does not fit in 31 bits. No message comes close to that.
     pub(in crate::kafka) fn length(&mut self, length: Option<usize>) {
         let length =
             length.map(|length| i32::try_from(length).expect("messages are bounded far below 2 GiB"));
@@ -75,19 +75,19 @@ impl Writer {
         }
     }
 
-    /// Keeps the place for so many bytes that are sent from where they are.
+    /// Records the position of `length` bytes that will be sent without copying.
     pub(in crate::kafka) fn apart(&mut self, length: usize) {
         self.places.push(self.bytes.len());
         self.bytes_apart += length;
     }
 
-    /// Appends bytes that are sent from where they are.
+    /// Appends bytes without copying them.
     pub(in crate::kafka) fn piece(&mut self, piece: Bytes) {
         self.bytes_apart += piece.len();
         self.pieces.push((self.bytes.len(), piece));
     }
 
-    /// Begins the tagged fields that end every structure of a flexible version; gives the place of their count.
+    /// Starts the tagged fields that end every structure in a flexible version. Returns the position of their count.
     pub(in crate::kafka) fn begin_tagged_fields(&mut self) -> Option<usize> {
         self.flexible.then(|| {
             self.bytes.push(0);
@@ -111,20 +111,20 @@ impl Writer {
         self.put(&value);
     }
 
-    /// What was written so far, behind the room for the size.
+    /// Returns the bytes written so far, without the size prefix.
     pub(in crate::kafka) fn written(&self) -> &[u8] {
         &self.bytes[SIZE_BYTES..]
     }
 
-    /// The same as a piece of another message.
+    /// Converts the bytes written, without the size prefix, into a chunk for another message.
     pub(in crate::kafka) fn into_written(self) -> Bytes {
         Bytes::from(self.bytes).slice(SIZE_BYTES..)
     }
 
-    /// Ends the frame.
+    /// Finishes the frame.
     ///
     /// # Panics
-    /// When it would have 2 GiB: no message comes near.
+    /// Panics if the frame would reach 2 GiB. No message comes close to that.
     pub(in crate::kafka) fn finish(mut self) -> Encoded {
         let size = self.written().len() + self.bytes_apart;
         let size = i32::try_from(size).expect("messages are bounded far below 2 GiB");
@@ -133,21 +133,21 @@ impl Writer {
     }
 }
 
-/// A frame, from its size on, but for record batches that were declared as [`Records::Apart`](super::Records::Apart).
+/// An encoded frame, including its size prefix but excluding record batches declared as [`Records::Apart`](super::Records::Apart).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Encoded {
     bytes: Bytes,
     places: Vec<usize>,
-    /// What else belongs into it, with its places.
+    /// Pre-encoded chunks, each with its position in `bytes`.
     pieces: Vec<(usize, Bytes)>,
 }
 
 impl Encoded {
-    /// The whole frame of a message without records apart.
+    /// Returns the whole frame as one buffer.
     ///
     /// # Panics
-    /// When there are some.
+    /// Panics if the message has records that are sent separately.
     pub fn into_bytes(self) -> Bytes {
         if !self.pieces.is_empty() {
             return self.into_pieces().concat().into();
@@ -156,7 +156,7 @@ impl Encoded {
         self.bytes
     }
 
-    /// The same as pieces to be sent one after the other: long arrays are not copied that were written before.
+    /// Returns the frame as chunks to send in order, without copying long pre-encoded arrays.
     ///
     /// # Panics
     /// As [`into_bytes`](Self::into_bytes).
@@ -177,8 +177,8 @@ impl Encoded {
         pieces
     }
 
-    /// The frame as pieces to be sent one after the other. `records` gives, for each [`Records::Apart`](super::Records::Apart)
-    /// in the order in which the message has them, the pieces that belong there: as many bytes as were declared.
+    /// Returns the frame as chunks to send in order. For each [`Records::Apart`](super::Records::Apart), in message order, `records` yields
+    /// the chunks to insert there. Their total size must equal the declared size.
     pub fn weave<P>(
         self,
         records: impl IntoIterator<Item = impl IntoIterator<Item = P>>,

@@ -1,4 +1,4 @@
-//! What a member does while its request to join or for its share waits for others, which may take minutes: it has partitions meanwhile.
+//! Maintains a member's partitions while its join or sync request waits for other members, which may take minutes.
 
 use core::time::Duration;
 
@@ -11,19 +11,19 @@ use super::outcome::is_passing;
 use crate::core::group::places::Partition;
 use crate::error::{ClientError, Fault};
 
-/// Between two attempts.
+/// The delay between two attempts.
 const AGAIN_AFTER: Duration = Duration::from_millis(100);
 
-/// What is to be done meanwhile, on another connection. It is broken off when the answer comes.
+/// A task to run on another connection while a join or sync is pending. It is cancelled when the response arrives.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Aside {
     Heartbeat(GroupHeartbeatRequest),
     Commit(CommitOffsetsRequest),
     /// As [`Task::Yield`](super::Task::Yield).
     Yield(Vec<Partition>),
-    /// Nothing until then, or until somebody calls.
+    /// Wait until the given time, or until the application calls.
     Wait(Option<Duration>),
-    /// The answer is of no more use.
+    /// The pending response is no longer needed.
     Stop,
 }
 
@@ -66,7 +66,7 @@ impl Member {
             Ok((0, _)) => self.hear(now),
             Ok((_, Some(code))) if is_of_rebalance(code) => self.hear(now),
             Ok((_, Some(code))) if !is_passing(code) => self.lose(code),
-            // If it lasts, the request that waits is told the same.
+            // If the error persists, the pending request will get it too.
             _ => self.handover.aside_at = now + AGAIN_AFTER,
         }
     }
@@ -92,13 +92,13 @@ impl Member {
         self.handle_committed(now, request, outcome)
     }
 
-    /// A commit that is on its way is made again.
+    /// Requests a commit again if one was in flight.
     pub(super) fn end_aside(&mut self) {
         self.wants_commit |= core::mem::take(&mut self.handover.commits_aside);
     }
 }
 
-/// What a member is told whom the group knows, while the next generation begins.
+/// Returns whether this is a code that a known member gets while the next generation is starting.
 const fn is_of_rebalance(code: GroupErrorCode) -> bool {
     matches!(code, GroupErrorCode::Rebalancing | GroupErrorCode::StaleGeneration)
 }

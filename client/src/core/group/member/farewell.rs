@@ -1,4 +1,4 @@
-//! How a member goes within a given time, and what it says of that.
+//! Leaves a group within a deadline, and reports what could not be completed.
 
 use core::fmt;
 use core::time::Duration;
@@ -7,46 +7,46 @@ use super::Member;
 use crate::core::group::places::Uncommitted;
 use crate::error::ClientError;
 
-/// The most of its time that is kept for the last commit and for telling the group.
+/// The maximum part of the time to leave that is reserved for the final commit and the leave request.
 const RESERVE_MAX: Duration = Duration::from_secs(1);
-/// Partitions that a message names.
+/// Maximum number of partitions named in a message.
 const NAMED_MAX: usize = 8;
 
-/// A member has ended, and not all went well: records are done twice, or its partitions wait for its session timeout.
+/// A member did not leave cleanly: records will be processed twice, or its partitions stay unassigned until its session times out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LeaveError {
     /// The group.
     pub group: String,
-    /// What the next members get again, by partition. A commit that was not answered may have covered some of it.
+    /// The records that the next members receive again, by partition. A commit that got no response may have covered some of them.
     pub uncommitted: Vec<Uncommitted>,
-    /// What went wrong with the broker; `None` where only records were not done in time.
+    /// The error from the broker; `None` if the only problem is that records were not finished in time.
     pub cause: Option<Box<ClientError>>,
 }
 
-/// Of a member that is to go.
+/// The state of a member that is leaving.
 #[derive(Debug, Default)]
 pub(super) struct Farewell {
-    /// Until when it waits for records that are worked on.
+    /// The deadline for records that are being processed.
     loans_until: Duration,
-    /// Until when it tries to commit; without that, a few times.
+    /// The deadline for commit attempts; if `None`, a few attempts are made.
     commits_until: Option<Duration>,
     error: Option<ClientError>,
 }
 
 impl Member {
-    /// So much of the time that a member has for going is for records that are worked on.
+    /// Returns how much of the time to leave is available to records that are being processed.
     pub(crate) fn time_for_loans(within: Duration) -> Duration {
         within - (within / 2).min(RESERVE_MAX)
     }
 
-    /// It is to go, and waits for no record.
+    /// Starts leaving without waiting for any record.
     pub(crate) fn leave(&mut self) {
         self.end_work();
         self.farewell.get_or_insert_default().loans_until = Duration::ZERO;
     }
 
-    /// It is to be gone `within` that time, and waits for records during `for_loans` of it.
+    /// Starts leaving with a time limit of `within`, of which `for_loans` is spent waiting for records.
     pub(crate) fn leave_within(&mut self, now: Duration, within: Duration, for_loans: Duration) {
         self.end_work();
         let commits_until = Some(now.saturating_add(within - within.saturating_sub(for_loans) / 8));
@@ -54,10 +54,10 @@ impl Member {
             Some(Farewell { loans_until: now.saturating_add(for_loans), commits_until, error: None });
     }
 
-    /// It has gone, or its time for that is over, or its client `is_closed`.
+    /// Finishes leaving, because the member has left, its time is up, or its client `is_closed`.
     ///
     /// # Errors
-    /// When something that was done or begun is not committed, or the group was not told.
+    /// Returns an error if finished or started records are not committed, or the group was not notified.
     pub(crate) fn conclude(&mut self, is_closed: bool) -> Result<(), LeaveError> {
         let waited_for = "the group's coordinator".to_owned();
         let late = (!self.is_over()).then_some(ClientError::TimedOut { waited_for });
@@ -81,7 +81,7 @@ impl Member {
         self.farewell.as_ref()?.commits_until
     }
 
-    /// A request has ended for good.
+    /// Records the final outcome of a request made while leaving.
     pub(super) fn note_farewell(&mut self, error: Option<&ClientError>) {
         if let Some(farewell) = self.farewell.as_mut().filter(|farewell| farewell.error.is_none()) {
             farewell.error = error.cloned();

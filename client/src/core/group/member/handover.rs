@@ -1,7 +1,7 @@
-//! Rebalances in which a member reads on, after KIP-429.
+//! Cooperative rebalances, in which a member keeps reading, following KIP-429.
 //!
-//! It joins at once and says what it keeps. The leader gives that to nobody else. What is missing in its next share it finishes, commits
-//! and gives back, and then it joins again: that second rebalance brings those partitions to their next members.
+//! The member rejoins immediately and reports the partitions that it owns, which the leader assigns to no one else. It finishes, commits
+//! and releases those missing from its new assignment, and then joins again. That second rebalance assigns them to their new owners.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -12,35 +12,36 @@ use ringmain_wire::ids::Offset;
 use super::{Member, Phase, Task};
 use crate::core::group::places::Partition;
 
-/// So long partitions that can go back wait for those that cannot yet, to save the group a rebalance.
+/// How long partitions that are ready to be released wait for the rest, to save the group a rebalance.
 const TOGETHER_FOR: Duration = Duration::from_secs(1);
-/// When a leader shares out again what it has withheld, unless somebody else wants that sooner. A member with an id of its own that
-/// is started anew while it gives partitions back does not.
+/// When a leader reassigns withheld partitions, unless another member triggers a rebalance sooner. A static member that restarts while
+/// releasing partitions triggers none.
 const WITHHELD_FOR: Duration = Duration::from_secs(10);
-/// So long the program has to hear that a topic is gone, before its partitions go back.
+/// How long the application has to learn that a topic is gone before its partitions are released.
 const GONE_FOR: Duration = Duration::from_secs(1);
 
-/// Where a member is in all that.
+/// A member's state in a cooperative rebalance.
 #[derive(Debug, Default)]
 pub(super) struct Handover {
-    /// All members of its generation know this way.
+    /// Whether all members of this generation support the cooperative protocol.
     pub(super) is_cooperative: bool,
-    /// Its offsets go with transactions, which fail if the generation changes under them: it gives all back before it joins.
+    /// Whether its offsets are committed in transactions, which fail if the generation changes. If so, it releases everything before it
+    /// joins.
     is_transactional: bool,
-    /// So it does, once, when a partition is read no further: it begins anew with that one.
+    /// Whether a partition has failed. If so, the member releases everything once, to restart that partition.
     is_broken: bool,
-    /// It expects these in its next share.
+    /// The partitions that the member expects in its next assignment.
     pub(super) promised: Vec<Partition>,
-    /// They are given out no more, and wait until nobody works on their records.
+    /// Partitions that are no longer delivered and are waiting for their records to be finished.
     going: BTreeSet<Partition>,
-    /// The program had records in hand when that was decided, and has not come back since.
+    /// Whether the application held records when the release was decided, and has not asked for more since.
     pub(super) awaits_program: bool,
     pub(super) together_until: Option<Duration>,
-    /// The program knows that these go, and they wait for their last commit.
+    /// Partitions whose revocation was reported to the application and that are waiting for their final commit.
     yielded: BTreeSet<Partition>,
     pub(super) join_at: Option<Duration>,
     commits_first: bool,
-    /// A commit is on its way while it waits for others.
+    /// Whether a commit is in flight while the member waits for other members.
     pub(super) commits_aside: bool,
     pub(super) aside_at: Duration,
 }
@@ -50,7 +51,7 @@ impl Handover {
         self.going.contains(partition) || self.yielded.contains(partition)
     }
 
-    /// It has no partitions any more.
+    /// Resets the state after the member has released all partitions.
     pub(super) fn clear(&mut self) {
         *self = Self { is_transactional: self.is_transactional, ..Self::default() };
     }
@@ -65,27 +66,27 @@ impl Handover {
 }
 
 impl Member {
-    /// Whether it is between two generations, and has partitions all the same.
+    /// Returns whether the member is between two generations but still owns partitions.
     pub(crate) fn is_keeping(&self) -> bool {
         self.is_between() && !self.places.is_empty()
     }
 
-    /// Partitions that it is about to give back.
+    /// Returns the partitions that the member is about to release.
     pub(crate) fn going(&self) -> impl Iterator<Item = &Partition> {
         self.handover.going.iter()
     }
 
-    /// Offsets are about to go with a transaction, as soon as it is not [keeping](Self::is_keeping).
+    /// Records that offsets will be committed in a transaction as soon as the member is not [keeping](Self::is_keeping).
     pub(crate) fn use_transactions(&mut self) {
         self.handover.is_transactional = true;
     }
 
-    /// A partition is read no further, until the next rebalance.
+    /// Records that a partition is no longer read until the next rebalance.
     pub(crate) fn note_failure(&mut self) {
         self.handover.is_broken = true;
     }
 
-    /// The program was told that these go; `commits` is what it says of them in the last moment.
+    /// Handles partitions whose revocation was reported to the application. `commits` holds its final offsets for them.
     pub(crate) fn handle_yielded(&mut self, partitions: Vec<Partition>, commits: &[(Partition, Offset)]) {
         for (partition, next) in commits {
             self.places.finish_upto(partition, *next);
@@ -101,19 +102,19 @@ impl Member {
         matches!(self.phase, Phase::Joining | Phase::Counting(..) | Phase::Syncing(_))
     }
 
-    /// Its partitions but those that the program knows to be gone.
+    /// Returns the member's partitions, except those already reported to the application as revoked.
     pub(super) fn unyielded(&self) -> Vec<Partition> {
         let mut partitions = self.places.partitions();
         partitions.retain(|partition| !self.handover.yielded.contains(partition));
         partitions
     }
 
-    /// The group waits for it to join.
+    /// Handles a rebalance in which the group is waiting for this member to join.
     pub(super) fn follow_rebalance(&mut self, now: Duration) {
         let may_keep = self.may_keep();
         match &mut self.phase {
             Phase::Reading if may_keep => {
-                // If the next leader knows nothing of keeping, others begin at what is committed.
+                // If the next leader is not cooperative, other members start from the committed offsets.
                 self.handover.commits_first |= self.handover.join_at.is_none_or(|at| at > now);
                 self.handover.join_by(now);
             }
@@ -125,7 +126,7 @@ impl Member {
         }
     }
 
-    /// What a member that reads has to do for a rebalance.
+    /// Returns the next rebalance task of a member that is reading.
     pub(super) fn poll_handover(&mut self, now: Duration) -> Option<Task> {
         if let Some(partitions) = self.poll_yield(now) {
             return Some(Task::Yield(partitions));
@@ -142,7 +143,7 @@ impl Member {
         Some(Task::Join(self.join_request()))
     }
 
-    /// Partitions that can go back now.
+    /// Returns the partitions that can be released now.
     pub(super) fn poll_yield(&mut self, now: Duration) -> Option<Vec<Partition>> {
         self.drop_yielded(now, false);
         self.wants_commit |= !self.handover.yielded.is_empty();
@@ -153,7 +154,7 @@ impl Member {
         (!ready.is_empty() && !waits && !awaits_program).then_some(ready)
     }
 
-    /// Partitions whose last commit is made are gone; all of them where that is `in_vain`.
+    /// Drops revoked partitions whose final commit is done, or all of them if committing is `in_vain`.
     pub(super) fn drop_yielded(&mut self, now: Duration, in_vain: bool) {
         for partition in core::mem::take(&mut self.handover.yielded) {
             if self.places.is_behind_in(&partition) && !in_vain {
@@ -166,7 +167,7 @@ impl Member {
         }
     }
 
-    /// What it says of itself when it joins. Partitions that it has not begun to read are anybody's again.
+    /// Returns the member's join metadata. Partitions that it has not started reading are not claimed.
     pub(super) fn claim(&mut self) -> Vec<u8> {
         self.handover.join_at = None;
         self.handover.promised.append(&mut self.unheard_of);
@@ -178,7 +179,8 @@ impl Member {
         if kept.is_empty() { encode_subscription(topics) } else { encode_keeping(topics, &kept) }
     }
 
-    /// It gives back what is not in its share. Returns what is new. What is on its way back goes on, also if it is in there again.
+    /// Applies a new assignment: releases the partitions missing from it and returns the new ones. A release in progress continues even if
+    /// the partition is assigned again.
     pub(super) fn take_share(&mut self, now: Duration, mut share: Vec<Partition>) -> Vec<Partition> {
         let stays: BTreeSet<&Partition> = share.iter().collect();
         let mut going = self.partitions();
@@ -200,7 +202,8 @@ impl Member {
         self.astray.retain(|partition| !self.handover.going.contains(partition));
     }
 
-    /// The topic of a partition is gone. The rebalance for that may be over already, and have left the partition with this member.
+    /// Schedules a rejoin after a partition's topic was deleted. The resulting rebalance may already be over and have left the partition
+    /// here.
     pub(super) fn begin_anew_soon(&mut self, now: Duration, partition: &Partition) {
         if self.handover.is_cooperative && self.places.has(partition) {
             self.note_failure();

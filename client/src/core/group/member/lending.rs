@@ -1,4 +1,4 @@
-//! Records that are worked on at the same time: each is done when the program says so of it, and holds its partition until then.
+//! Concurrently processed records: each is finished explicitly by the application and keeps its partition from being released until then.
 
 use core::ops::Range;
 use core::time::Duration;
@@ -12,21 +12,21 @@ use crate::core::Record;
 use crate::core::group::loans::{Loan, Standing};
 use crate::core::group::places::Partition;
 
-/// What lasts over all generations.
+/// Loan state that persists across generations.
 #[derive(Debug, Default)]
 pub(super) struct Lending {
     ticket_next: u64,
-    /// Records that the program has, also those of partitions that are lost.
+    /// The number of records that the application holds, including those of lost partitions.
     pub(super) out: usize,
-    /// One of them took too long: the member stays out of its group until all are back.
+    /// Whether a record took too long. The member then stays out of its group until all records are back.
     pub(super) is_stuck: bool,
-    /// Some may have come back unfinished.
+    /// Whether some records may have been returned unfinished.
     has_returned: bool,
     paused: BTreeSet<Partition>,
 }
 
 impl Member {
-    /// Whether records of a partition may be given out, unless it is paused.
+    /// Returns whether records of a partition may be delivered, ignoring whether it is paused.
     pub(crate) fn reads(&self, partition: &Partition) -> bool {
         self.is_reading() && self.places.has(partition) && !self.handover.gives_back(partition)
     }
@@ -45,7 +45,7 @@ impl Member {
         }
     }
 
-    /// Holds whether or not it has the partition, and over rebalances.
+    /// Pauses or resumes a partition. This persists across rebalances, whether or not the member owns the partition.
     pub(crate) fn set_paused(&mut self, partition: Partition, is_paused: bool) {
         if is_paused {
             self.lending.paused.insert(partition);
@@ -55,7 +55,7 @@ impl Member {
         }
     }
 
-    /// A record is given out for the first time; `next` is behind it.
+    /// Lends a record for the first time. `next` is the offset after it.
     pub(crate) fn lend(&mut self, now: Duration, record: &Record, next: Offset) -> Loan {
         let loan = self.open_loan(record);
         self.places.lend(now, &loan, next);
@@ -63,14 +63,14 @@ impl Member {
         loan
     }
 
-    /// The time that a record may take counts from then; none while it waits for earlier ones, whose time counts.
+    /// Sets when a record's processing time starts to count; `None` while it waits for earlier records, whose time counts instead.
     pub(crate) fn set_begun(&mut self, loan: &Loan, begun: Option<Duration>) {
         if let Some(loans) = self.places.loans_mut(&loan.partition) {
             loans.set_begun(loan, begun);
         }
     }
 
-    /// Gives a record out again that came back unfinished.
+    /// Lends a record that was returned unfinished.
     pub(crate) fn lend_again(&mut self, now: Duration) -> Option<(Record, Loan)> {
         if !self.lending.has_returned || !self.is_reading() {
             return None;
@@ -83,13 +83,13 @@ impl Member {
         Some((record?, loan))
     }
 
-    /// There are no records at these offsets, among some that are lent.
+    /// Skips offsets that have no records, between lent records.
     pub(crate) fn skip_among_loans(&mut self, partition: &Partition, offsets: Range<Offset>) {
         self.places.skip(partition, offsets, true);
     }
 
-    /// The program is through with a record: it is done, or comes back `unfinished`. Once for each loan. Whether the member may have
-    /// waited for that.
+    /// Completes a loan: the record is either finished or returned as `unfinished`. Call once per loan. Returns whether the member may have
+    /// been waiting for this.
     pub(crate) fn settle(&mut self, loan: &Loan, unfinished: Option<Record>) -> bool {
         let is_awaited = self.standing(loan) != Standing::Held;
         self.lending.out -= 1;
@@ -101,12 +101,12 @@ impl Member {
         is_awaited
     }
 
-    /// Whether the program has not come back from records that took too long, or may yet do so.
+    /// Returns whether the application is still busy with records that have taken too long, or still may.
     pub(super) const fn is_held_up(&self) -> bool {
         self.busy_since.is_some() || self.lending.is_stuck
     }
 
-    /// Whether some partition has to wait for records that are worked on.
+    /// Returns whether any partition must wait for records that are being processed.
     pub(super) fn awaits_loans(&self, now: Duration) -> bool {
         self.places.partitions().iter().any(|partition| self.awaits_loans_of(now, partition))
     }

@@ -1,10 +1,10 @@
-//! One member of a group: when it joins, reads, commits, tells that it lives, and goes.
+//! The state machine of one group member: it joins, reads, commits, sends heartbeats, and leaves.
 //!
-//! It wants one thing done at a time: [`Member::poll_task`] says what, and the `handle_*` method of its name takes what came of it.
+//! It runs one task at a time: [`Member::poll_task`] returns the task, and the matching `handle_*` method takes its result.
 //!
-//! Reading order: this file (what it knows, and what the program tells it), `task` (what is next), `outcome` (what that leads to),
-//! `handover` (rebalances in which it reads on), `aside` (what it does while it waits for others), `lending` (records that are worked on
-//! at the same time), `farewell` (how it goes in time).
+//! Reading order: this file (state and application calls), `task` (the next task), `outcome` (handling results), `handover` (cooperative
+//! rebalances), `aside` (work while waiting for other members), `lending` (concurrently processed records), `farewell` (leaving within a
+//! deadline).
 
 mod aside;
 mod farewell;
@@ -34,7 +34,7 @@ use super::places::{Begun, Partition, Places};
 use crate::core::backoff::Jitter;
 use crate::error::ClientError;
 
-/// What the broker is told of a member, and its times.
+/// A member's identity as reported to the broker, and its timing settings.
 #[derive(Clone, Debug)]
 pub(crate) struct Terms {
     pub(crate) client: String,
@@ -42,52 +42,52 @@ pub(crate) struct Terms {
     pub(crate) commit_every: Option<Duration>,
     pub(crate) session_timeout: Duration,
     pub(crate) rebalance_timeout: Duration,
-    /// It knows only those ways to share out in which everybody gives everything back first.
+    /// Whether it supports only eager assignors, in which all members first release all partitions.
     pub(crate) is_eager: bool,
 }
 
-/// In the first four it may still have partitions of the generation before.
+/// A member's phase. In the first four it may still own partitions from the previous generation.
 #[derive(Debug)]
 enum Phase {
     Joining,
-    /// It leads, and shares out what its members read.
+    /// The member is the leader and is counting partitions to assign them.
     Counting(Vec<JoinedGroupMember>, Assignor),
     Syncing(Vec<GroupAssignment>),
     Beginning(Vec<Partition>),
     Reading,
-    /// All partitions go back, once nobody works on their records any more; at once if they are lost.
+    /// All partitions are released once their records are no longer being processed, or immediately if they are lost.
     Ending {
         is_lost: bool,
     },
-    /// What was done last is committed.
+    /// The final offsets are being committed.
     Committing,
     Leaving,
-    /// Its program works on records for longer than the group waits: it joins when that comes back.
+    /// The application has exceeded the rebalance timeout. The member rejoins when the application returns.
     Resting,
     Over,
 }
 
 #[derive(Debug, Default)]
 struct Times {
-    /// When it was given its partitions.
+    /// When the member received its assignment.
     synced_at: Duration,
     heard_at: Duration,
     heartbeat_at: Duration,
     commit_at: Duration,
     count_at: Duration,
-    /// When to look for partitions that its node did not know.
+    /// When to look again for partitions that its node did not know.
     look_at: Duration,
     retry_at: Duration,
     attempts: u32,
 }
 
-/// Topics and how many partitions they have. Another id is another topic, whose partitions nobody reads yet.
+/// The ID and partition count of each topic. A different ID means a different topic, whose partitions are not yet assigned.
 pub(crate) type Counted = BTreeMap<String, (TopicId, u32)>;
 
-/// Of a leader: the topics of all members, and what they were when it shared them out.
+/// A leader's state: the topics of all members, and their partition counts at the time of assignment.
 type Shared = (BTreeSet<String>, Option<Counted>);
 
-/// A member, or who wants to be one. Owned by one client.
+/// A current or prospective member of a group. Owned by one client.
 #[derive(Debug)]
 pub(crate) struct Member {
     group: String,
@@ -97,23 +97,23 @@ pub(crate) struct Member {
     generation: i32,
     phase: Phase,
     places: Places,
-    /// Partitions that do not hold the records any more that were to be read next.
+    /// Partitions whose next offset is out of range.
     astray: Vec<Partition>,
-    /// The first so many of them are being looked for.
+    /// How many of the first entries of `astray` are being looked up.
     sought: usize,
-    /// Partitions that it was given, and that its node does not know: not yet, or the leader will notice.
+    /// Assigned partitions that the member's node does not know. Either it will learn of them, or the leader will notice.
     unheard_of: Vec<Partition>,
     shared: Option<Shared>,
-    /// One of these topics is not there, or no longer the one that was shared out: a leader looks for the next one soon.
+    /// Whether one of these topics is missing or was replaced since the assignment. A leader then checks for its replacement sooner.
     lacks_topic: bool,
     times: Times,
     jitter: Jitter,
-    /// Since when the program works on records that it was given.
+    /// Since when the application has been processing delivered records.
     busy_since: Option<Duration>,
-    /// The partition of which records were given out last, if it has had that ever since.
+    /// The partition of the last delivered records, if the member has owned it ever since.
     given_last: Option<Partition>,
     lending: Lending,
-    /// What the program wanted committed last of a partition that is not this member's.
+    /// The application's last rejected commit, for a partition that this member does not own.
     refused_last: Option<(Partition, Offset)>,
     handover: Handover,
     wants_commit: bool,
@@ -124,7 +124,7 @@ pub(crate) struct Member {
 
 // Getters.
 impl Member {
-    /// Whether records may be given out.
+    /// Returns whether records may be delivered.
     pub(crate) fn is_reading(&self) -> bool {
         match self.phase {
             Phase::Reading => true,
@@ -133,17 +133,17 @@ impl Member {
         }
     }
 
-    /// Whether what is left of the records given out last may be given out, too.
+    /// Returns whether the remainder of the last delivered records may also be delivered.
     pub(crate) fn holds_what_is_left(&self) -> bool {
         self.given_last.as_ref().is_some_and(|partition| self.reads(partition))
     }
 
-    /// Whether it has its share, and has not begun to read what is new in it.
+    /// Returns whether the member has its assignment but has not started reading the new partitions.
     pub(crate) const fn is_beginning(&self) -> bool {
         matches!(self.phase, Phase::Beginning(_))
     }
 
-    /// Why it ended, if nobody told it to.
+    /// Returns the error that ended the member, if it did not leave on request.
     pub(crate) const fn failure(&self) -> Option<&ClientError> {
         self.failure.as_ref()
     }
@@ -152,19 +152,19 @@ impl Member {
         matches!(self.phase, Phase::Over)
     }
 
-    /// Whether it leads a group whose partitions were shared out before it came back under an id that it keeps.
+    /// Returns whether this is a static member that returned as the leader of a group with an existing assignment.
     pub(crate) const fn leads_as_before(&self) -> bool {
         matches!((&self.phase, &self.shared), (Phase::Reading, Some((_, None))))
     }
 
-    /// The partitions that it has, without those that it is giving back.
+    /// Returns the partitions that the member owns, except those that it is releasing.
     pub(crate) fn partitions(&self) -> Vec<Partition> {
         let mut partitions = self.places.partitions();
         partitions.retain(|partition| !self.handover.gives_back(partition));
         partitions
     }
 
-    /// Those that the group has given or promised it, and that it does not read yet.
+    /// Returns the partitions that are assigned or promised to the member but not yet being read.
     pub(crate) fn pending(&self) -> Vec<Partition> {
         let given = match &self.phase {
             Phase::Beginning(partitions) => partitions,
@@ -173,7 +173,7 @@ impl Member {
         [&given[..], &self.handover.promised].concat()
     }
 
-    /// Whether it has partitions whose offsets can be committed.
+    /// Returns whether the member has partitions whose offsets can be committed.
     pub(crate) fn can_commit(&self) -> bool {
         matches!(self.phase, Phase::Reading | Phase::Ending { .. } | Phase::Committing) || self.is_reading()
     }
@@ -182,13 +182,13 @@ impl Member {
         self.farewell.is_some()
     }
 
-    /// What whoever commits is told when others read on already.
+    /// Returns the error for a commit after other members have taken over the partitions.
     pub(crate) fn lost(&self) -> ClientError {
         self.refusal(GroupErrorCode::StaleGeneration)
     }
 }
 
-// The program.
+// Calls from the application.
 impl Member {
     pub(crate) fn new(group: &str, topics: Vec<String>, terms: Terms, seed: u64) -> Self {
         Self {
@@ -218,7 +218,8 @@ impl Member {
         }
     }
 
-    /// The program asks for more: what it had is done, unless it says itself what is. Whether the member waited for it.
+    /// Handles the application's request for more records: earlier ones are finished, unless it commits manually. Returns whether the
+    /// member was waiting for this.
     pub(crate) fn come_back(&mut self) -> bool {
         if self.terms.commit_every.is_some() {
             self.places.finish();
@@ -226,25 +227,25 @@ impl Member {
         self.end_work() || matches!(self.phase, Phase::Ending { .. } | Phase::Resting)
     }
 
-    /// Records were given out.
+    /// Records that everything before `next` was delivered.
     pub(crate) fn give(&mut self, now: Duration, partition: &Partition, next: Offset) {
         self.places.give(partition, next);
         self.note_given_last(partition);
         self.work_on(now);
     }
 
-    /// There are no records at these offsets: a group that has read all before them does not lag.
+    /// Skips offsets that have no records, so that a group that has read everything before them shows no lag.
     pub(crate) fn skip(&mut self, partition: &Partition, offsets: Range<Offset>) {
         self.places.skip(partition, offsets, self.terms.commit_every.is_some());
     }
 
-    /// What a transaction commits for all that was given out.
+    /// Returns the offsets that a transaction must commit for all delivered records.
     ///
     /// # Errors
-    /// When it commits by itself, or others read some of that again.
+    /// Returns an error if the member commits automatically, or if other members will reread some of the records.
     pub(crate) fn offsets_for_transaction(&mut self) -> Result<CommitOffsetsRequest, ClientError> {
         if self.terms.commit_every.is_some() {
-            let message = "a member whose offsets go with transactions must not commit by itself; \
+            let message = "a member whose offsets are committed in transactions must not commit automatically; \
                            subscribe with GroupConfig::commit_by_hand";
             return Err(ClientError::Refused {
                 code: ErrorCode::InvalidRequest,
@@ -255,42 +256,42 @@ impl Member {
         Ok(CommitOffsetsRequest { from: self.caller(), offsets })
     }
 
-    /// The program works on records, or is about to be given more of those that are left: its partitions do not go back meanwhile.
+    /// Marks the application as busy with records, or about to receive the remaining ones. Partitions are not released meanwhile.
     pub(crate) fn work_on(&mut self, now: Duration) {
         self.busy_since.get_or_insert(now);
     }
 
-    /// The next record to be read of a partition is gone, or not there yet.
+    /// Records that a partition's next offset is out of range: deleted, or not yet written.
     pub(crate) fn go_astray(&mut self, partition: Partition) {
         self.astray.push(partition);
     }
 
-    /// The program reads on elsewhere.
+    /// Moves the read position of a partition.
     pub(crate) fn seek(&mut self, partition: Partition, offset: Offset) {
         if let Some((_, committed)) = self.places.done(&partition) {
             self.places.begin(Begun { partition, offset, committed });
         }
     }
 
-    /// All that was given out is done, and to be committed.
+    /// Marks all delivered records as finished and requests a commit.
     pub(crate) fn commit(&mut self) {
         self.places.finish();
         self.end_work();
         self.commit_done();
     }
 
-    /// What is done is to be committed.
+    /// Requests a commit of the finished records.
     pub(crate) fn commit_done(&mut self) {
         self.wants_commit = true;
     }
 
-    /// The program says how far it is in a partition, and wants that committed.
+    /// Sets the application's position in a partition and requests a commit.
     ///
     /// # Errors
-    /// When the partition is not this member's, or was another's since the program was given those records.
+    /// Returns an error if the member does not own the partition, or lost it at some point after those records were delivered.
     pub(crate) fn commit_upto(&mut self, partition: &Partition, next: Offset) -> Result<(), ClientError> {
         if !self.places.finish_upto(partition, next) {
-            // A program that repeats whatever is retriable would do so for ever.
+            // Make a repeated attempt non-retriable, or an application that retries every retriable error would loop forever.
             let asked = Some((partition.clone(), next));
             let is_repeated = core::mem::replace(&mut self.refused_last, asked.clone()) == asked;
             return Err(if is_repeated { self.refusal(GroupErrorCode::UnknownMember) } else { self.lost() });
@@ -299,7 +300,7 @@ impl Member {
         Ok(())
     }
 
-    /// It can go no further.
+    /// Fails the member with a fatal error.
     pub(crate) fn fail(&mut self, error: ClientError) {
         self.failure.get_or_insert(error);
         self.phase = match self.phase {
@@ -311,7 +312,7 @@ impl Member {
 }
 
 impl Member {
-    /// Nobody attends to it any more.
+    /// Ends the member because it is no longer being driven.
     pub(crate) fn end(&mut self, error: ClientError) {
         if !self.is_over() {
             self.failure.get_or_insert(error);
@@ -319,7 +320,7 @@ impl Member {
         }
     }
 
-    /// The program has no records in hand but those that it was lent. Whether partitions waited for that.
+    /// Records that the application holds no records except loans. Returns whether partitions were waiting for this.
     fn end_work(&mut self) -> bool {
         self.busy_since = None;
         core::mem::take(&mut self.handover.awaits_program)

@@ -1,4 +1,4 @@
-//! What a member makes of answers.
+//! Handles the responses to a member's tasks.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -15,18 +15,19 @@ use crate::core::group::assignment::Assignor;
 use crate::core::group::places::{Begun, Partition};
 use crate::error::{ClientError, Fault};
 
-/// Longest time between two signs of life.
+/// The maximum heartbeat interval.
 const HEARTBEAT_EVERY_MAX: Duration = Duration::from_secs(3);
-/// The same behind a cooperative rebalance, for as long as the former: a second one often follows, and waits for everybody.
+/// The heartbeat interval for the first `HEARTBEAT_EVERY_MAX` after a cooperative rebalance: a second one often follows and waits for all
+/// members.
 const HEARTBEAT_SOON: Duration = Duration::from_millis(300);
-/// How often the leader looks whether topics have other partitions than those it has shared out.
+/// How often the leader checks whether the partitions of topics differ from those that it assigned.
 const COUNTED_EVERY: Duration = Duration::from_secs(5);
-/// The same while one of them is known to be gone, or partitions of this member are not known here. Other nodes hear of it meanwhile,
-/// and forget what was committed for a topic that is no more.
+/// The check interval while a topic is known to be gone or this member has unknown partitions. It gives other nodes time to learn of the
+/// change and to drop the committed offsets of a deleted topic.
 const SOUGHT_EVERY: Duration = Duration::from_millis(500);
-/// How long a member waits until all of its partitions have leaders. Usually the next one is there within a second.
+/// How long a member waits for all its partitions to have leaders. A new leader is usually elected within a second.
 const LED_WITHIN: Duration = Duration::from_secs(5);
-/// How often it is tried to commit what was done last before partitions go back.
+/// Maximum attempts at the final commit before partitions are released.
 const LAST_COMMITS_MAX: u32 = 5;
 
 impl Member {
@@ -63,12 +64,12 @@ impl Member {
         };
     }
 
-    /// Topics that nobody knows of are left out.
+    /// Handles the partition counts of the group's topics, from which unknown topics are omitted.
     pub(crate) fn handle_counted(&mut self, now: Duration, counted: Result<Counted, ClientError>) {
         self.count_later(now);
         let Some(counted) = self.answered(now, counted) else { return };
         let Some((topics, known)) = &mut self.shared else { return };
-        // The node that answers may not have heard yet of what this member has lost.
+        // The responding node may not yet know about the topic that this member has lost.
         let is_lost = self.lacks_topic && matches!(self.phase, Phase::Reading);
         self.lacks_topic = is_lost || topics.iter().any(|topic| !counted.contains_key(topic));
         match &self.phase {
@@ -90,7 +91,7 @@ impl Member {
         self.count_later(now);
     }
 
-    /// A partition that it read is there no more: its topic was deleted, and another one may have its name.
+    /// Handles a partition whose topic was deleted; another topic may now have its name.
     pub(crate) fn miss_topic(&mut self, now: Duration, partition: &Partition) {
         self.places.lose(partition);
         self.begin_anew_soon(now, partition);
@@ -102,7 +103,7 @@ impl Member {
         self.times.count_at = now + if self.lacks_topic { SOUGHT_EVERY } else { COUNTED_EVERY };
     }
 
-    /// What it [gives back](Member::going) is to be fetched no further from this moment on.
+    /// Handles a sync response. The caller must immediately stop fetching the partitions that the member [releases](Member::going).
     pub(crate) fn handle_synced(&mut self, now: Duration, synced: Result<SyncGroupResponse, ClientError>) {
         self.end_aside();
         let Some(synced) = self.answered(now, synced) else { return };
@@ -110,7 +111,7 @@ impl Member {
             return self.start_over(now, synced.error);
         }
         let Some(shares) = decode_assignment(&synced.assignment) else {
-            let violation = "the group's leader shares partitions out in a form that no consumer knows";
+            let violation = "the group's leader sent an assignment in an unknown format";
             return self.fail(ClientError::Protocol { violation });
         };
         let promised = decode_promised(&synced.assignment).filter(|_| self.handover.is_cooperative);
@@ -121,25 +122,25 @@ impl Member {
             self.times.commit_at = now.saturating_add(self.terms.commit_every.unwrap_or(Duration::MAX));
         }
         if !self.is_leaving() {
-            // The group has gone on: that is of no more concern when this member leaves.
+            // The group has moved on, so these no longer matter when this member leaves.
             self.places.take_forfeited();
         }
         self.phase = Phase::Beginning(self.take_share(now, partitions_of(shares)));
     }
 
-    /// Whether it begins with all of its partitions or with none. After a while it goes without those that nobody leads, as where the only
-    /// copy is on a node that is gone: others are not to wait for that.
+    /// Returns whether the member still insists on starting all its partitions together. After a while it starts without the leaderless
+    /// ones, such as those whose only replica is on a dead node, so that they do not block the rest.
     pub(crate) fn waits_for_leaders(&self, now: Duration) -> bool {
         now < self.times.synced_at.saturating_add(LED_WITHIN)
     }
 
-    /// Partitions are being read, or could not be found.
+    /// Handles the result of starting partitions: each is being read or could not be found.
     pub(crate) fn handle_begun(&mut self, now: Duration, begun: Result<Vec<Begun>, ClientError>) {
-        // Others may have gone astray meanwhile. After a failure all are still to be looked for, whatever begins next.
+        // More partitions may have gone out of range meanwhile. After a failure, all must still be looked up, whatever starts next.
         let sought = core::mem::take(&mut self.sought).min(self.astray.len());
         let Some(begun) = self.answered(now, begun) else { return };
         self.astray.drain(..sought);
-        // Whoever comes next begins there, too: what is written until then would be skipped otherwise.
+        // Commit the start offset so that the next member starts there too; otherwise it would skip records written until then.
         self.wants_commit |= begun.iter().any(|begun| begun.committed.is_none());
         begun.into_iter().for_each(|begun| self.places.begin(begun));
         if let Phase::Beginning(partitions) = &mut self.phase {
@@ -147,7 +148,7 @@ impl Member {
             self.phase = Phase::Reading;
         }
         self.unheard_of.retain(|partition| self.places.done(partition).is_none());
-        // What was not there for so long may not come soon.
+        // Partitions that have been missing this long are unlikely to appear soon.
         self.times.look_at = now + if self.waits_for_leaders(now) { SOUGHT_EVERY } else { COUNTED_EVERY };
     }
 
@@ -175,7 +176,7 @@ impl Member {
         }
     }
 
-    /// Offsets are committed, or are not. Gives what whoever asked for it is told; nothing while it is tried again.
+    /// Handles the result of a commit. Returns the outcome for the caller, or `None` while the commit is being retried.
     pub(crate) fn handle_committed(
         &mut self,
         now: Duration,
@@ -190,7 +191,7 @@ impl Member {
         let told = match outcome {
             Ok(results) => {
                 self.times.attempts = 0;
-                // Offsets of deleted topics were not sent, so a result does not say which one it is of.
+                // Offsets of deleted topics were not sent, so results cannot be matched to offsets.
                 if let Some(code) = results.into_iter().find_map(GroupErrorCode::from_number) {
                     self.drop_yielded(now, true);
                     Err(self.refusal(code))
@@ -230,15 +231,15 @@ impl Member {
             }
         };
         self.note_farewell(told.as_ref().err());
-        // More may be done since this was asked for.
+        // More records may have been finished since this commit was sent.
         if is_last && (told.is_err() || !self.places.is_behind()) {
             self.go_on();
         }
         Some(told.map_err(ClientError::for_member))
     }
 
-    /// Partitions are read no further; `commits` is what the program says of them in the last moment. Whether they were lost, and with
-    /// them records that were given out.
+    /// Handles the release of all partitions. `commits` holds the application's final offsets. Returns whether the partitions were lost
+    /// along with delivered records.
     pub(crate) fn handle_released(&mut self, commits: &[(Partition, Offset)]) -> bool {
         let Phase::Ending { is_lost } = self.phase else { return false };
         if is_lost {
@@ -250,30 +251,31 @@ impl Member {
             self.places.finish_upto(partition, *next);
         }
         if self.places.is_behind() {
-            // Heartbeats that failed before are no attempts of this.
+            // Earlier heartbeat failures do not count as commit attempts.
             self.times.attempts = 0;
             self.phase = Phase::Committing;
         } else {
             self.go_on();
         }
-        // What is not committed by now is read again. Were that a loss, a program that gathers records would fail at each rebalance.
+        // Uncommitted records are read again. If that counted as a loss, an application that accumulates records would fail at every
+        // rebalance.
         false
     }
 
-    /// It has left, or nobody knows.
+    /// Handles the result of a leave request, which may be unknown.
     pub(crate) fn handle_left(&mut self, now: Duration, error: Option<ClientError>) {
         let may_pass = error.as_ref().is_some_and(|error| error.fault() == Fault::Retriable);
         if may_pass && self.commits_until().is_some_and(|end| now < end) {
             return self.back_off(now);
         }
-        // A group that is there no more has no members.
+        // A group that no longer exists has no members.
         let is_gone = matches!(error, Some(ClientError::Group { code, .. }) if is_end_of_membership(code));
         self.note_farewell(error.as_ref().filter(|_| !is_gone));
         self.id.clear();
         self.phase = if self.is_leaving() { Phase::Over } else { Phase::Resting };
     }
 
-    /// Behind a generation: whatever comes next.
+    /// Clears the state of the finished generation and selects the next phase.
     fn go_on(&mut self) {
         self.places.clear();
         self.astray.clear();
@@ -305,7 +307,7 @@ impl Member {
         self.times.heartbeat_at = now + every.min(self.terms.session_timeout / 3);
     }
 
-    /// The group does not know this member, or has gone on without it.
+    /// Handles an error which means that the group does not know this member or has moved on without it.
     pub(super) fn lose(&mut self, code: GroupErrorCode) {
         if code == GroupErrorCode::UnknownMember {
             self.id.clear();
@@ -320,7 +322,7 @@ impl Member {
         }
     }
 
-    /// The group takes it in no further on its way to an assignment.
+    /// Restarts the join after the group rejected a join or sync request.
     fn start_over(&mut self, now: Duration, number: u16) {
         self.phase = Phase::Joining;
         match GroupErrorCode::from_number(number) {
@@ -338,7 +340,7 @@ impl Member {
         self.back_off(now);
     }
 
-    /// The answer, if there is one; else what to do about that is decided.
+    /// Returns the response if there is one; otherwise backs off or fails the member.
     fn answered<T>(&mut self, now: Duration, answer: Result<T, ClientError>) -> Option<T> {
         match answer {
             Ok(answer) => return Some(answer),
@@ -362,11 +364,11 @@ fn partitions_of(shares: Shares) -> Vec<Partition> {
     partitions.collect()
 }
 
-/// From a broker of later days.
+/// The error for an unknown code from a newer broker.
 const UNKNOWN_ERROR: ClientError =
     ClientError::Protocol { violation: "an error about groups that this client does not know" };
 
-/// Whether the same request may succeed soon.
+/// Returns whether the same request may succeed soon.
 pub(super) const fn is_passing(code: GroupErrorCode) -> bool {
     matches!(code, GroupErrorCode::Loading | GroupErrorCode::Unavailable | GroupErrorCode::NotCoordinator)
 }

@@ -1,4 +1,4 @@
-//! What a member does next.
+//! Selects a member's next task.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -14,27 +14,27 @@ use super::{Member, Phase};
 use crate::core::group::assignment::Assignor;
 use crate::core::group::places::Partition;
 
-/// What is to be done next.
+/// A task for the driver to run.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Task {
     Join(JoinGroupRequest),
-    /// How many partitions have these topics?
+    /// Look up the partition counts of these topics.
     Count(BTreeSet<String>),
     Sync(SyncGroupRequest),
-    /// These are the member's: to be read from where the group is, or from that offset.
+    /// Start reading these partitions, from the given offset or else the group's committed offset.
     Begin(Vec<(Partition, Option<Offset>)>),
     Heartbeat(GroupHeartbeatRequest),
     Commit(CommitOffsetsRequest),
-    /// These go back, and nobody works on their records any more. It reads on in the others.
+    /// Release these partitions, whose records are no longer being processed. The member keeps reading the others.
     Yield(Vec<Partition>),
-    /// All are to be read no further.
+    /// Stop reading all partitions.
     Release {
         partitions: Vec<Partition>,
-        /// Others may read them already.
+        /// Whether other members may already be reading them.
         is_lost: bool,
     },
     Leave(LeaveGroupRequest),
-    /// Nothing until then, or until somebody calls.
+    /// Wait until the given time, or until the application calls.
     Wait(Option<Duration>),
     End,
 }
@@ -75,7 +75,7 @@ impl Member {
                 if self.is_overdue(now) {
                     return self.rest();
                 }
-                // It says how far it is before it is done with all, and waits until that is committed.
+                // The application may commit its position before it has finished everything, and it waits for that commit.
                 if self.poll_commit(now) {
                     return Task::Commit(self.commit_request());
                 }
@@ -129,7 +129,7 @@ impl Member {
         )
     }
 
-    /// Whether it is to commit now. Whoever asks for more from now on is served by the next one.
+    /// Returns whether to commit now. Commit requests made after this are served by the next commit.
     pub(super) fn poll_commit(&mut self, now: Duration) -> bool {
         if let Some(every) = self.terms.commit_every.filter(|_| now >= self.times.commit_at) {
             self.times.commit_at = now.saturating_add(every);
@@ -138,14 +138,14 @@ impl Member {
         core::mem::take(&mut self.wants_commit)
     }
 
-    /// When time alone changes something for a member that has partitions.
+    /// Returns the next deadline of a member that owns partitions.
     pub(super) fn next_time(&self, now: Duration) -> Option<Duration> {
         let commit_at = self.terms.commit_every.map(|_| self.times.commit_at);
         let times = [commit_at, self.rebalance_deadline(), self.handover.together_until, self.loans_until()];
         times.into_iter().flatten().filter(|&at| at > now).chain([self.times.heartbeat_at]).min()
     }
 
-    /// Others read on while the program works; it hears of that when it comes back.
+    /// Releases all partitions as lost, so that other members read on while the application is busy. It is notified when it returns.
     fn rest(&mut self) -> Task {
         tracing::warn!(
             group = self.group,
@@ -158,7 +158,7 @@ impl Member {
 
     pub(super) fn turn_to_leave(&mut self) {
         if self.is_keeping() {
-            // The group may be in its next generation by now, and take commits only from who has heard of that.
+            // The group may be in its next generation by now, and accepts commits only from members that know it.
             return self.give_back(self.partitions());
         }
         self.phase = match core::mem::replace(&mut self.phase, Phase::Over) {
@@ -168,7 +168,7 @@ impl Member {
         };
     }
 
-    /// Members that keep their ids come back: their partitions wait for them.
+    /// Returns the final phase. Static members do not leave the group, so that their partitions wait for their return.
     pub(super) fn last_phase(&self) -> Phase {
         if self.id.is_empty() || self.terms.instance.is_some() { Phase::Over } else { Phase::Leaving }
     }
@@ -178,12 +178,12 @@ impl Member {
         since.map(|since| since.saturating_add(self.terms.rebalance_timeout))
     }
 
-    /// Whether the program works on a record for longer than it may.
+    /// Returns whether the application has spent longer on a record than the rebalance timeout allows.
     pub(super) fn is_overdue(&self, now: Duration) -> bool {
         self.rebalance_deadline().is_some_and(|end| now >= end)
     }
 
-    /// Whether the group may have given its partitions to others, because they have not heard of each other.
+    /// Returns whether the session may have timed out, in which case the group may have reassigned the member's partitions.
     pub(super) fn is_unheard(&self, now: Duration) -> bool {
         now >= self.times.heard_at.saturating_add(self.terms.session_timeout)
     }
