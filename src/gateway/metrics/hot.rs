@@ -21,13 +21,14 @@ pub(super) fn write(exposition: &mut Exposition, told: &HotResponse) {
     for (labels, heat) in hot() {
         exposition.sample(name, &format!("{labels},{}", label("limit", &heat.limit)), 1);
     }
-    let name = "ringmain_partition_pushed_back";
-    exposition.family(
-        name,
-        Kind::Gauge,
-        "1 while the producers of a hot partition are throttled to protect others.",
-    );
-    for (labels, heat) in hot() {
-        exposition.sample(name, &labels, u8::from(heat.is_pushed_back));
+    for name in ["ringmain_partition_pushed_back", "ringmain_partition_throttled"] {
+        exposition.family(
+            name,
+            Kind::Gauge,
+            "1 while the producers of a hot partition are throttled to protect others.",
+        );
+        for (labels, heat) in hot() {
+            exposition.sample(name, &labels, u8::from(heat.is_pushed_back));
+        }
     }
 }

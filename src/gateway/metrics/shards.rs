@@ -6,6 +6,16 @@ use ringmain_wire::native::messages::{Counter, ShardStages, StageLatency, Stages
 
 use super::exposition::{Exposition, Kind, label};
 
+/// Released metrics that are exposed under a standard name as well.
+const STANDARD_NAMES: &[(&str, &str)] = &[
+    ("copies_left_sync_total", "isr_shrinks_total"),
+    ("pushed_back_total", "hot_throttled_total"),
+    ("pushed_back_seconds_total", "hot_throttled_seconds_total"),
+    ("settled_bytes_total", "flushed_bytes_total"),
+    ("shared_bytes_total", "linked_bytes_total"),
+    ("batches_carried_total", "batches_relogged_total"),
+];
+
 /// For each counter: its name in the broker, its metric name and its help text. Milliseconds are converted to seconds for Prometheus.
 const NUMBERS: &[(&str, &str, &str)] = &[
     ("connections", "connections", "Native and Kafka connections that are open, the gateway's included."),
@@ -212,17 +222,20 @@ pub(super) fn write_stats(exposition: &mut Exposition, stats: &StatsResponse) {
         let known = NUMBERS.iter().find(|(name, ..)| *name == counter.name);
         let (name, help) =
             known.map_or((counter.name.as_str(), "As reported by the broker."), |known| (known.1, known.2));
-        let name = format!("ringmain_{name}");
         let is_in_ms = known.is_some_and(|(name, ..)| name.ends_with("_ms"));
-        let kind = if name.ends_with("_total") { Kind::Counter } else { Kind::Gauge };
-        exposition.family(&name, kind, help);
-        for shard in &stats.shards {
-            if let Some(told) = shard.counters.get(place).filter(|told| told.name == counter.name) {
-                let labels = label("shard", shard.shard);
-                if is_in_ms {
-                    exposition.sample(&name, &labels, told.value as f64 / 1e3);
-                } else {
-                    exposition.sample(&name, &labels, told.value);
+        let standard = STANDARD_NAMES.iter().find(|(released, _)| *released == name).map(|(_, name)| *name);
+        for name in [name].into_iter().chain(standard) {
+            let name = format!("ringmain_{name}");
+            let kind = if name.ends_with("_total") { Kind::Counter } else { Kind::Gauge };
+            exposition.family(&name, kind, help);
+            for shard in &stats.shards {
+                if let Some(told) = shard.counters.get(place).filter(|told| told.name == counter.name) {
+                    let labels = label("shard", shard.shard);
+                    if is_in_ms {
+                        exposition.sample(&name, &labels, told.value as f64 / 1e3);
+                    } else {
+                        exposition.sample(&name, &labels, told.value);
+                    }
                 }
             }
         }
@@ -311,10 +324,19 @@ mod tests {
                 continue;
             }
             assert!(rules.contains(&format!("(ringmain_{metric}")), "no rule for {metric}");
-            assert!(
-                page.contains(&format!("\n| `ringmain_{metric}` |")),
-                "docs/http.md does not tell {metric}"
-            );
+            assert!(page.contains(&format!("\n| `ringmain_{metric}` |")), "docs/metrics.md lacks {metric}");
+        }
+    }
+
+    #[test]
+    fn a_metric_with_a_standard_name_is_exposed_under_both() {
+        let counters = vec![Counter { name: "pushed_back_ms".to_owned(), value: 1_500 }];
+        let shards = vec![ShardStats { counters, ..ShardStats::default() }];
+        let mut exposition = Exposition::default();
+        write_stats(&mut exposition, &StatsResponse { shards, ..StatsResponse::default() });
+        let text = exposition.finish();
+        for name in ["pushed_back", "hot_throttled"] {
+            assert!(text.contains(&format!("ringmain_{name}_seconds_total{{shard=\"0\"}} 1.5\n")), "{text}");
         }
     }
 
