@@ -17,7 +17,9 @@ const USER_BYTES_MAX: usize = 256;
 /// Where failed logins come from. A part is `None` if it is unknown, or stands for all that exceed a bound.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Source {
+    /// The client's IP address.
     pub address: Option<IpAddr>,
+    /// The user name that the client gave.
     pub user: Option<String>,
 }
 

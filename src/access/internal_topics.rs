@@ -25,10 +25,12 @@ pub enum GrantedBy {
     Any,
     /// Only one that names the topic in full: no wildcard, no prefix, no ACL on the cluster.
     Literal,
+    /// No ACL grants the operation.
     Nothing,
 }
 
 impl GrantedBy {
+    /// Returns which ACLs can grant `operation` on `resource`.
     pub fn of(operation: Operation, resource: Resource<'_>) -> Self {
         match (resource.kind, operation) {
             // Hidden from wildcards, so that a consumer of all topics does not subscribe to one that it cannot read.

@@ -84,6 +84,7 @@ pub struct Logins {
     pub configured: Demand,
     /// The node runs with `--auth-bypass`: it enforces no mode.
     pub is_bypassed: bool,
+    /// The source of SCRAM nonces.
     pub nonces: Nonces,
     /// Who clients are that show a certificate; none where nobody is asked for one.
     pub certificates: Option<UserRules>,

@@ -22,14 +22,18 @@ const SLOTS_MAX: usize = 1 << 19;
 /// What the operator allows.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ConnectionLimits {
+    /// The maximum number of connections to the node, if limited.
     pub of_node: Option<NonZeroU32>,
+    /// The maximum number of connections from one IP address, if limited.
     pub of_address: Option<NonZeroU32>,
 }
 
 /// The limit that a connection would exceed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Full {
+    /// The node's connection limit.
     Node(NonZeroU32),
+    /// The connection limit of this IP address.
     Address(IpAddr, NonZeroU32),
 }
 

@@ -61,6 +61,7 @@ impl Admission {
 /// What is known of a client since its last login.
 #[derive(Clone, Debug)]
 pub struct Session {
+    /// The name of the authenticated user.
     pub user: Arc<str>,
     way: Way,
     since: Mono,

@@ -26,6 +26,7 @@ pub struct Voucher {
     secret: Arc<[u8; SECRET_BYTES]>,
     password_changes: Arc<AtomicU64>,
     demand: Arc<AtomicU8>,
+    /// Throttles authentication attempts after failures.
     pub throttle: Arc<LoginThrottle>,
 }
 

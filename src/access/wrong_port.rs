@@ -16,9 +16,13 @@ const METHODS: [[u8; 4]; 10] =
 /// What a client speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Speech {
+    /// The native protocol.
     Native,
+    /// The Kafka protocol.
     Kafka,
+    /// Plaintext HTTP.
     Http,
+    /// A TLS handshake.
     Tls,
 }
 
@@ -48,9 +52,13 @@ impl Speech {
 /// Where a node serves clients; 0 where it does not.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ClientPorts {
+    /// The port of the native protocol.
     pub native: u16,
+    /// The plaintext Kafka port.
     pub kafka: u16,
+    /// The Kafka port with TLS.
     pub kafka_tls: u16,
+    /// The HTTP port.
     pub http: u16,
     /// Native clients have to encrypt.
     pub needs_tls: bool,
@@ -65,6 +73,7 @@ pub struct WrongPorts {
 }
 
 impl WrongPorts {
+    /// Creates a reporter that directs clients to the ports in `right`.
     pub const fn new(right: ClientPorts) -> Self {
         Self { right, told: BTreeMap::new() }
     }

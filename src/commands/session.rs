@@ -122,6 +122,7 @@ pub(crate) async fn connect(arguments: &BrokerArguments) -> Result<Client, Failu
     connect_to(&arguments.broker, arguments.security()?, arguments.timeout.unwrap_or(TIMEOUT_DEFAULT)).await
 }
 
+/// Connects a client to `brokers`, a comma-separated list of addresses.
 pub async fn connect_to(brokers: &str, security: Security, timeout: Duration) -> Result<Client, Failure> {
     let config = ClientConfig {
         client_name: concat!("ringmain-cli/", env!("CARGO_PKG_VERSION")).to_owned(),

@@ -10,6 +10,7 @@ use super::output::{Table, write_document, write_text};
 use super::session::with_client;
 use crate::common::{BrokerArguments, Format};
 
+/// The subcommands of `ringmain txn`.
 #[derive(Debug, Subcommand)]
 pub enum TxnVerb {
     /// List the transactional ids, and how their last transactions stand.
@@ -33,6 +34,7 @@ Nobody who reads committed records gets any of it. Its producer has to be starte
     Abort(IdArguments),
 }
 
+/// The arguments of `ringmain txn list`.
 #[derive(Debug, Args)]
 pub struct ListArguments {
     /// Only those whose transactions have not ended everywhere.
@@ -42,6 +44,7 @@ pub struct ListArguments {
     broker: BrokerArguments,
 }
 
+/// The arguments of the subcommands that take one transactional ID.
 #[derive(Debug, Args)]
 pub struct IdArguments {
     /// The transactional id.

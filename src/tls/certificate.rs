@@ -30,6 +30,7 @@ pub fn node_of(certificate: &[u8]) -> Option<NodeId> {
 pub struct Certificate {
     pub(crate) subject: String,
     pub(crate) valid_from: Moment,
+    /// The end of the validity period.
     pub valid_until: Moment,
     /// Whether it may vouch for others.
     pub(crate) is_authority: bool,
@@ -41,6 +42,7 @@ pub struct Certificate {
     pub(super) is_for_clients: bool,
     /// Hosts, by name and address.
     pub hosts: Vec<String>,
+    /// The node ID that the certificate names, if any.
     pub node: Option<NodeId>,
 }
 

@@ -25,7 +25,9 @@ const EARLIER: Duration = Duration::from_secs(3600);
 /// Certificate and key, as PEM.
 #[derive(Clone)]
 pub struct Issued {
+    /// The certificate, as PEM.
     pub certificate: String,
+    /// The private key, as PEM.
     pub key: String,
 }
 
@@ -33,15 +35,25 @@ pub struct Issued {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Holder {
     /// A broker at these hosts, and which one of a cluster it is.
-    Node { hosts: Vec<Host>, node: Option<NodeId> },
+    Node {
+        /// The host names and addresses that the certificate is valid for.
+        hosts: Vec<Host>,
+        /// The node ID to put in the certificate, if any.
+        node: Option<NodeId>,
+    },
     /// Whoever connects to one.
-    Client { name: String },
+    Client {
+        /// The client's name, used as the certificate's subject.
+        name: String,
+    },
 }
 
 /// A host by its address or name, which certificates tell apart.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Host {
+    /// An IP address.
     Address(IpAddr),
+    /// A DNS name.
     Name(Ia5String),
 }
 

@@ -13,13 +13,16 @@ const LETTERS_MAX: usize = 256;
 pub struct Wish {
     /// None who has not logged in.
     pub user: Option<String>,
+    /// The requested operation.
     pub operation: Operation,
+    /// The type of the resource.
     pub kind: Kind,
     /// `*` where any would do.
     pub name: String,
 }
 
 impl Wish {
+    /// Records that `user` requested `operation` on `resource`.
     pub fn new(user: Option<&str>, operation: Operation, resource: Resource<'_>) -> Self {
         Self { user: user.map(told), operation, kind: resource.kind, name: told(resource.name) }
     }

@@ -31,7 +31,9 @@ pub fn unknown_ends(topic: &str, partition: PartitionIndex) -> String {
 /// A group, and how far it is.
 #[derive(Clone, Debug, Default)]
 pub struct GroupStatus {
+    /// The group ID.
     pub name: String,
+    /// The coordinator's description of the group.
     pub group: DescribeGroupResponse,
     /// Those that it has read, and those that its members have; by topic and index.
     pub shares: Vec<Share>,
@@ -40,7 +42,9 @@ pub struct GroupStatus {
 /// A partition that a group reads.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Share {
+    /// The topic name.
     pub topic: String,
+    /// The partition index.
     pub partition: PartitionIndex,
     /// The next record that the group reads, and since when that is so; none where it has not said.
     pub committed: Option<(Offset, TimestampMs)>,

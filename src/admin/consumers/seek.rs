@@ -19,10 +19,13 @@ pub struct Place {
 /// A partition in which a group goes on elsewhere.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Move {
+    /// The topic name.
     pub topic: String,
+    /// The partition index.
     pub partition: PartitionIndex,
     /// None where it has committed nothing.
     pub from: Option<Offset>,
+    /// The new committed offset.
     pub to: Offset,
 }
 

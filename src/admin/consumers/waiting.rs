@@ -17,9 +17,12 @@ const PREFETCH_BYTES_MAX: u32 = 1 << 20;
 /// A record that a group has not read, with others behind it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unread {
+    /// The topic name.
     pub topic: String,
+    /// The partition index.
     pub partition: PartitionIndex,
     pub(crate) offset: Offset,
+    /// The group's lag in this partition, in records.
     pub lag: i64,
 }
 

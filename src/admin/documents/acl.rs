@@ -38,12 +38,14 @@ answers! {
 }
 
 impl AclsDocument {
+    /// Lists the ACLs of a response, and whether they are enforced.
     pub fn new(told: AclsResponse) -> Self {
         let forces = [(Force::Open, "no"), (Force::Trial, "trial"), (Force::Enforced, "yes")];
         let force = forces.into_iter().find(|(force, _)| force.number() == told.force);
         Self { in_force: force.map(|(_, name)| name.to_owned()), ..Self::changed(told.acls) }
     }
 
+    /// Lists ACLs that were added or removed.
     pub fn changed(acls: Vec<AclEntry>) -> Self {
         Self { acls: acls.into_iter().map(AclDocument::new).collect(), in_force: None }
     }

@@ -133,6 +133,7 @@ answers! {
 }
 
 impl GroupsDocument {
+    /// Builds the list of consumer groups.
     pub fn new(groups: Vec<GroupListing>) -> Self {
         let listed = |GroupListing { group, state, protocol_type, members }| GroupListingDocument {
             group,
@@ -145,6 +146,7 @@ impl GroupsDocument {
 }
 
 impl GroupDocument {
+    /// Describes a group with its members and offsets.
     pub fn new(standing: &GroupStatus) -> Self {
         let GroupStatus { name, group, shares } = standing;
         Self {
@@ -206,6 +208,7 @@ impl RebalanceDocument {
 }
 
 impl ExplanationDocument {
+    /// Builds the diagnosis of a group from its findings.
     pub fn new(standing: &GroupStatus, findings: Vec<Finding>) -> Self {
         let document = |Finding { code, is_trouble, what, advice }| FindingDocument {
             code: String::from(code),
@@ -223,6 +226,7 @@ impl ExplanationDocument {
 }
 
 impl SeekDocument {
+    /// Describes an offset reset, or what a dry run would change.
     pub fn new(group: &str, dry_run: bool, moves: &[Move]) -> Self {
         let document = |one: &Move| MoveDocument {
             topic: one.topic.clone(),

@@ -54,6 +54,7 @@ impl HealthDocument {
         Self { hot: told.map_or_else(Vec::new, |told| HotDocument::new(told).in_short()), ..self }
     }
 
+    /// Derives the health report from a node's statistics and the cluster description, if there is one.
     pub fn new(stats: &StatsResponse, cluster: Option<&ClusterDescription>) -> Self {
         let reported = cluster.iter().flat_map(|cluster| &cluster.problems).cloned();
         let is_reported = cluster.is_some();

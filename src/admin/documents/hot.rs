@@ -76,6 +76,7 @@ answers! {
 }
 
 impl HotDocument {
+    /// Builds the hot partition report from a node's response.
     pub fn new(told: HotResponse) -> Self {
         let shards = u32::try_from(told.shards.len()).unwrap_or(u32::MAX);
         let of_shard = |heat: &ShardHeat| -> Vec<_> {

@@ -88,6 +88,7 @@ fn numbers(nodes: &[NodeId]) -> Vec<u32> {
 }
 
 impl LayoutDocument {
+    /// Builds the cluster layout from the controller's response.
     pub fn new(layout: &LayoutResponse) -> Self {
         let member = |NodeLayout { node, rack, votes, is_leaving, joined }: &NodeLayout| MemberDocument {
             node: node.get(),
@@ -121,6 +122,7 @@ impl LayoutDocument {
 }
 
 impl LossDocument {
+    /// Describes the data loss of a recovery; `recovered` is whether it was carried out.
     pub fn new(loss: &RecoverResponse, recovered: bool) -> Self {
         let orphan = |Orphan { topic, index, nodes, end }: &Orphan| OrphanDocument {
             topic: topic.clone(),

@@ -37,6 +37,7 @@ answers! {
 }
 
 impl QuotasDocument {
+    /// Builds the list of quotas.
     pub fn new(quotas: &[QuotaEntry]) -> Self {
         Self { quotas: quotas.iter().map(QuotaDocument::new).collect() }
     }

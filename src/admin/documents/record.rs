@@ -26,6 +26,7 @@ struct HeaderDocument<'a> {
 }
 
 impl<'a> RecordDocument<'a> {
+    /// Borrows a record for serialization.
     pub fn new(record: &'a Record) -> Self {
         let header = |(name, value): &'a (Bytes, Option<Bytes>)| HeaderDocument {
             name: JsonBytes(Some(name)),

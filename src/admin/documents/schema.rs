@@ -15,9 +15,13 @@ pub trait Schema {
 
 /// One field of an object.
 pub struct Field {
+    /// The field's name in JSON.
     pub name: &'static str,
+    /// The field's description.
     pub doc: &'static str,
+    /// The JSON Schema of the field's value.
     pub schema: Value,
+    /// Whether the field is always present.
     pub is_required: bool,
 }
 

@@ -115,6 +115,7 @@ fn settings(topic: &TopicDescription) -> SettingsInForce {
 }
 
 impl TopicsDocument {
+    /// Builds the list of topics.
     pub fn new(topics: &[TopicSummary]) -> Self {
         let line = |topic: &TopicSummary| TopicLine {
             name: topic.name.clone(),
@@ -139,6 +140,7 @@ impl TopicsDocument {
 }
 
 impl TopicDocument {
+    /// Describes a topic with the offsets of its partitions.
     pub fn new(topic: &TopicDescription, ends: &Ends) -> Self {
         let partition = |metadata: &PartitionMetadata| {
             let PartitionMetadata { index, leader, shard, leader_epoch, damaged } = metadata;

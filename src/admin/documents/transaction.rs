@@ -46,6 +46,7 @@ answers! {
 }
 
 impl TransactionDocument {
+    /// Builds the document from the coordinator's description of a transaction.
     pub fn new(told: TransactionDescription) -> Self {
         let partitions = told.topics.iter().flat_map(|topic| {
             let indexes = topic.partitions.iter();

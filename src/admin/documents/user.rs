@@ -28,6 +28,7 @@ answers! {
 }
 
 impl UsersDocument {
+    /// Builds the list of users.
     pub fn new(users: Vec<UserDescription>) -> Self {
         let user = |user: UserDescription| {
             // Ways that came with a later release have no name here.
@@ -39,6 +40,7 @@ impl UsersDocument {
 }
 
 impl UserDocument {
+    /// Describes a user and the SASL mechanisms that the user can authenticate with.
     pub fn new(name: String, superuser: bool, logins: impl IntoIterator<Item = Mechanism>) -> Self {
         let logins = logins.into_iter().map(|mechanism| mechanism.name().to_owned()).collect();
         Self { name, superuser, logins }

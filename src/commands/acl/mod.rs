@@ -16,6 +16,7 @@ use super::failure::Failure;
 use super::login::LoginArguments;
 use crate::common::{BrokerArguments, Format, parse_brokers, parse_timeout};
 
+/// The subcommands of `ringmain acl`.
 #[derive(Debug, Subcommand)]
 pub enum AclVerb {
     /// Permit a user something.

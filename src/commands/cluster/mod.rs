@@ -22,6 +22,7 @@ use self::recover::RecoverArguments;
 use super::failure::Failure;
 use crate::common::Format;
 
+/// The subcommands of `ringmain cluster`.
 #[derive(Debug, Subcommand)]
 pub enum ClusterVerb {
     /// Show the cluster's nodes and shards: what they hold in memory and on disk, and what they have done.

@@ -17,6 +17,7 @@ use self::seek::SeekArguments;
 use super::failure::Failure;
 use crate::common::Format;
 
+/// The subcommands of `ringmain group`.
 #[derive(Debug, Subcommand)]
 pub enum GroupVerb {
     /// List the consumer groups.

@@ -23,6 +23,7 @@ use super::failure::Failure;
 use super::output::{write_document, write_text};
 use crate::common::Format;
 
+/// The subcommands of `ringmain plan`.
 #[derive(Debug, Subcommand)]
 pub enum PlanVerb {
     /// Disk, network and partitions for a load; of a running cluster also when its disks are full.

@@ -12,6 +12,7 @@ use self::list::ListArguments;
 use super::failure::Failure;
 use crate::common::Format;
 
+/// The subcommands of `ringmain quota`.
 #[derive(Debug, Subcommand)]
 pub enum QuotaVerb {
     /// Limit what a user, a client or an address may take of each node.

@@ -22,6 +22,7 @@ use self::produce::ProduceArguments;
 use super::failure::Failure;
 use crate::common::{Format, Ignored};
 
+/// The subcommands of `ringmain topic`.
 #[derive(Debug, Subcommand)]
 pub enum TopicVerb {
     /// Create a topic.
@@ -38,6 +39,7 @@ pub enum TopicVerb {
     AddPartitions(AddPartitionsArguments),
     /// Delete a topic and its records.
     Delete(DeleteArguments),
+    /// Restore a deleted topic (not implemented).
     #[command(hide = true)]
     Undelete(Ignored),
     /// Write lines of stdin or files to a topic, a record each.

@@ -13,6 +13,7 @@ use self::list::ListArguments;
 use super::failure::Failure;
 use crate::common::Format;
 
+/// The subcommands of `ringmain user`.
 #[derive(Debug, Subcommand)]
 pub enum UserVerb {
     /// Create a user who logs in with a password.

@@ -37,6 +37,7 @@ const TIMERS_AT_ONCE: usize = 100;
 #[derive(Debug)]
 pub struct Coordinator {
     pub(super) settings: GroupSettings,
+    /// The groups of this coordinator, by group ID.
     pub groups: BTreeMap<Name, Group>,
     pub(super) out: Outbox,
     pub(super) sweep: Sweep,

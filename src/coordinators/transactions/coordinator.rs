@@ -42,6 +42,7 @@ pub(super) type Ticket = u64;
 pub struct Append {
     /// To be named when it is committed, or when nobody knows.
     pub number: u64,
+    /// The encoded record batch to append.
     pub batch: Bytes,
 }
 
@@ -49,7 +50,9 @@ pub struct Append {
 #[derive(Clone, Debug)]
 pub struct Delivery {
     pub(super) id: Name,
+    /// The partition that the marker is written to.
     pub partition: PartitionId,
+    /// The commit or abort marker.
     pub marker: Marker,
     /// When this coordinator has sent it first.
     pub since: Mono,

@@ -26,8 +26,11 @@ pub enum Unmovable {
     Unknown,
     /// No node is named.
     Nowhere,
+    /// This node is listed more than once.
     Twice(NodeId),
+    /// This node is not a member of the cluster.
     NoMember(NodeId),
+    /// This node is leaving the cluster.
     Leaving(NodeId),
     /// Its topic wants so many copies in sync.
     TooFew(u32),

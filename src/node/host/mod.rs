@@ -184,6 +184,7 @@ pub struct ShardHost {
     pub(crate) hot: Hot,
     pub(crate) life: Life,
     pub(crate) kafka: KafkaSettings,
+    /// The shard's transaction state.
     pub transactions: Transactions,
     pub(crate) traces: Option<Box<crate::traces::Traces>>,
     /// On shard 0.

@@ -14,7 +14,9 @@ use super::ShardHost;
 /// What a node with a certificate tells of that, and of those who connect over TLS.
 #[derive(Debug)]
 pub struct EncryptionTold {
+    /// The status of the node's certificate.
     pub certificate: Standing,
+    /// The node's TLS handshake counters.
     pub handshakes: Arc<TlsCounters>,
     /// Of this shard alone.
     pub memory: Arc<TlsMemory>,

@@ -62,6 +62,7 @@ pub enum ServeError {
 }
 
 impl ServeError {
+    /// Converts a failure to lock the data directory at `path`.
     pub fn locking(path: &Path, error: LockError) -> Self {
         match error {
             LockError::Held { holder } => Self::Locked { path: path.to_owned(), holder },

@@ -26,11 +26,30 @@ use super::{Committed, Name};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
     /// The committed offset of a partition; none when it is forgotten.
-    Offset { group: Name, topic: String, partition: PartitionIndex, committed: Option<Committed> },
+    Offset {
+        /// The group ID.
+        group: Name,
+        /// The topic name.
+        topic: String,
+        /// The partition index.
+        partition: PartitionIndex,
+        /// The committed offset, or `None` for a tombstone.
+        committed: Option<Committed>,
+    },
     /// A generation with its assignments; none when the group is gone.
-    Group { group: Name, generation: Option<Generation> },
+    Group {
+        /// The group ID.
+        group: Name,
+        /// The generation, or `None` for a tombstone.
+        generation: Option<Generation>,
+    },
     /// A part of a group of the consumer protocol.
-    Consumer { group: Name, record: ConsumerRecord },
+    Consumer {
+        /// The group ID.
+        group: Name,
+        /// The part of the group's state that changed.
+        record: ConsumerRecord,
+    },
 }
 
 /// A generation of a group, as it is kept.
@@ -38,11 +57,15 @@ pub enum Record {
 pub struct Generation {
     /// What kind of group; none where only offsets were ever committed.
     pub protocol_type: Option<String>,
+    /// The generation ID.
     pub number: i32,
+    /// The selected protocol (for consumers, the assignor), if any.
     pub protocol: Option<String>,
+    /// The member ID of the group leader, if any.
     pub leader: Option<Name>,
     /// Since when the group is as it is; none in records of long ago.
     pub since: Option<TimestampMs>,
+    /// The members with their assignments.
     pub members: Vec<MemberRecord>,
 }
 

@@ -95,6 +95,7 @@ impl TraceSettings {
         Ok(Self { spans_per_second: Self::check_rate(spans_per_second)?, ..self })
     }
 
+    /// Returns `rate` if it is a valid number of spans per second, or else a message with the valid range.
     pub fn check_rate(rate: u32) -> Result<u32, String> {
         let wrong = || format!("expected a number from {} to {}", Self::RATES.start(), Self::RATES.end());
         Self::RATES.contains(&rate).then_some(rate).ok_or_else(wrong)
