@@ -19,7 +19,7 @@ use ringmain_commands::common::Format;
 use ringmain_commands::failure::Failure;
 use ringmain_commands::number::{parse_number, within};
 use ringmain_commands::session::check_descriptors;
-use ringmain_commands::size::parse_size;
+use ringmain_commands::size::{parse_byte_rate, parse_size};
 use ringmain_node::kafka::KafkaSettings;
 use ringmain_server::serve::{
     GroupLimits, SHARD_BYTES_MIN, ServeError, ServeOptions, Setup, shards_with_room,
@@ -328,7 +328,7 @@ fn options(values: &Values, cores: usize, format: Format) -> Result<ServeOptions
     }
     let memory = values.get("storage.memory", |text| parse_auto(text, parse_size))?;
     let log_size = values.get("storage.log_size", parse_size)?;
-    let scrub_rate = values.get("storage.scrub_rate", parse_size)?;
+    let scrub_rate = values.get("storage.scrub_rate", parse_byte_rate)?;
     check_sizes(values, memory, log_size, scrub_rate)?;
     let node = tls::node(values)?;
     listeners::check(values, node, shards, native, native_shards)?;

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use clap::Args;
 use ringmain_access::login::Demand;
 use ringmain_commands::failure::Failure;
-use ringmain_commands::size::parse_size;
+use ringmain_commands::size::parse_byte_rate;
 use ringmain_node::peer::{PeerAddress, RPC_PORT_DEFAULT, ip_of};
 use ringmain_server::serve::{ServeOptions, Setup};
 use ringmain_wire::ids::NodeId;
@@ -72,7 +72,7 @@ impl ClusterArguments {
             .with_any_rpc_port(or_any_port)
             .with_rpc_host(host)
             .with_join(join);
-        let setup = setup.with_catch_up_rate(values.get("cluster.catch_up_rate", parse_size)?);
+        let setup = setup.with_catch_up_rate(values.get("cluster.catch_up_rate", parse_byte_rate)?);
         Ok(setup.with_native_host(advertised).with_loss_accepted(self.accept_loss))
     }
 }

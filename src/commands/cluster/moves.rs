@@ -13,7 +13,7 @@ use crate::common::Format;
 use crate::failure::Failure;
 use crate::output::{Progress, Table};
 use crate::session::Interrupts;
-use crate::size::parse_size;
+use crate::size::parse_byte_rate;
 use crate::time::parse_duration;
 
 /// Partitions of one request, whose body has room for the longest names.
@@ -39,7 +39,7 @@ pub(super) struct MoveArguments {
 fn parse_throttle(text: &str) -> Result<u64, String> {
     match text {
         "off" => Ok(0),
-        _ => Some(parse_size(text)?)
+        _ => Some(parse_byte_rate(text)?)
             .filter(|&bytes| bytes > 0)
             .ok_or_else(|| "nothing would move at 0; off lifts a throttle".to_owned()),
     }

@@ -1,5 +1,7 @@
 //! Amounts as plans read and write them: decimal units, in which disks and traffic are sold. No IO.
 
+use crate::size::Amount;
+
 /// Seconds of a day.
 pub(super) const DAY: f64 = 86_400.0;
 /// Bytes of a gigabyte.
@@ -8,22 +10,13 @@ pub(super) const GB: f64 = 1e9;
 pub(super) const GIB: f64 = 1_073_741_824.0;
 
 const DECIMAL: [(&str, f64); 5] = [("PB", 1e15), ("TB", 1e12), ("GB", GB), ("MB", 1e6), ("kB", 1e3)];
-const OTHERS: [(&str, f64); 7] = [
-    ("TiB", 1024.0 * GIB),
-    ("GiB", GIB),
-    ("MiB", 1_048_576.0),
-    ("KiB", 1024.0),
-    ("KB", 1e3),
-    ("B", 1.0),
-    ("", 1.0),
-];
 
 /// Reads an amount of bytes, such as `20TB` or `1.5GiB`.
 ///
 /// # Errors
 /// What it should look like.
 pub(super) fn parse_bytes(text: &str) -> Result<f64, String> {
-    bytes_of(text).filter(|&bytes| bytes <= 1e18).ok_or_else(|| {
+    Amount::of_size(text).and_then(Amount::approximate).filter(|&bytes| bytes <= 1e18).ok_or_else(|| {
         "expected up to 1000PB, as a number with kB, MB, GB, TB, PB or KiB, MiB, GiB, TiB, as in 20TB"
             .to_owned()
     })
@@ -43,9 +36,9 @@ pub(super) fn parse_room(text: &str) -> Result<f64, String> {
 /// # Errors
 /// What it should look like.
 pub(super) fn parse_rate(text: &str) -> Result<f64, String> {
-    let amount = text.strip_suffix("/s").unwrap_or(text);
     // Who leaves the unit out hardly means single bytes.
-    let rate = bytes_of(amount).filter(|rate| amount.ends_with('B') && (1.0..=1e12).contains(rate));
+    let amount = Amount::of_rate(text).filter(|amount| amount.has_unit);
+    let rate = amount.and_then(Amount::approximate).filter(|rate| (1.0..=1e12).contains(rate));
     rate.ok_or_else(|| "expected bytes a second from 1B/s to 1TB/s, with a unit, as in 100MB/s".to_owned())
 }
 
@@ -55,12 +48,6 @@ pub(super) fn between(least: f64, most: f64) -> impl Fn(&str) -> Result<f64, Str
         let number = number_of(text).filter(|number| (least..=most).contains(number));
         number.ok_or_else(|| format!("expected a number from {least} to {most}"))
     }
-}
-
-fn bytes_of(text: &str) -> Option<f64> {
-    let digits = text.trim_end_matches(|letter: char| letter.is_ascii_alphabetic());
-    let (_, unit) = DECIMAL.iter().chain(&OTHERS).find(|(name, _)| *name == &text[digits.len()..])?;
-    Some(number_of(digits.trim_end())? * unit)
 }
 
 fn number_of(text: &str) -> Option<f64> {

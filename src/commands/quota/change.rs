@@ -11,7 +11,7 @@ use crate::common::Format;
 use crate::failure::{EXIT_FAILED, Failure};
 use crate::output::write_text;
 use crate::session::with_client;
-use crate::size::parse_size;
+use crate::size::parse_byte_rate;
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("whom").required(true).multiple(true).args(["user", "client_id", "ip"]))]
@@ -73,7 +73,7 @@ pub struct RemoveArguments {
 
 #[expect(clippy::cast_precision_loss, reason = "exact up to 8 PiB a second")]
 fn parse_bytes(text: &str) -> Result<f64, String> {
-    parse_size(text.strip_suffix("/s").unwrap_or(text)).map(|bytes| bytes as f64)
+    parse_byte_rate(text).map(|bytes| bytes as f64)
 }
 
 /// Sets quotas, and says which.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use ringmain_access::certificates::UserRules;
 use ringmain_access::login::Demand;
 use ringmain_commands::number::{parse_node, parse_number};
-use ringmain_commands::size::parse_size;
+use ringmain_commands::size::{parse_byte_rate, parse_size};
 use ringmain_commands::time::parse_duration;
 use ringmain_metadata::controller::PARTITIONS_MAX;
 use ringmain_metadata::layout::deciding::check_rack;
@@ -277,7 +277,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         unit: "bytes a second",
         default: "32MiB",
         what: "how fast each shard reads old records for copies on other nodes that lack them",
-        check: |text| parse_size(text).map(drop),
+        check: |text| parse_byte_rate(text).map(drop),
     },
     Key {
         name: "topics.auto_create",
@@ -406,7 +406,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         unit: "bytes a second",
         default: "16MiB",
         what: "how fast each shard reads its segments to find rot",
-        check: |text| parse_size(text).map(drop),
+        check: |text| parse_byte_rate(text).map(drop),
     },
     Key {
         name: "storage.scrub_every",
