@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use ringmain_wire::ids::TimestampMs;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 /// What a text that is no point in time is answered with.
 const WANTED: &str = "expected milliseconds since 1970, seconds followed by s, RFC 3339 such as 2026-01-31T12:00:00Z, or an \
@@ -10,7 +12,6 @@ const WANTED: &str = "expected milliseconds since 1970, seconds followed by s, R
 /// Who writes such a number of milliseconds, all of them before 1973, means seconds since 1973.
 const MEANT_SECONDS: core::ops::Range<i64> = 100_000_000..100_000_000_000;
 const SECOND_MS: i64 = 1000;
-const DAY_MS: i64 = 86_400 * SECOND_MS;
 
 /// Reads milliseconds since 1970, or seconds with an `s`, RFC 3339, or an age (`-90s`, `-30m`, `-1h`, `-2d`, `-1w`) before `now`.
 ///
@@ -65,79 +66,23 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
 
 /// Milliseconds since 1970 of a date and time of RFC 3339 (section 5.6); a leap second counts as the next second.
 fn parse_rfc3339(text: &str) -> Option<i64> {
-    let bytes = text.as_bytes();
-    let digits = |from: usize, count: usize| -> Option<i64> {
-        let field = bytes.get(from..from + count)?;
-        let value = field.iter().try_fold(0, |value: i64, byte| {
-            byte.is_ascii_digit().then(|| value * 10 + i64::from(byte - b'0'))
-        })?;
-        Some(value)
-    };
-    let within = |value: i64, from: i64, to: i64| (from..=to).contains(&value).then_some(value);
-    let separated = bytes.len() >= 20
-        && [(4, b"--"), (7, b"--"), (10, b"Tt"), (13, b"::"), (16, b"::")]
-            .into_iter()
-            .all(|(place, wanted)| wanted.contains(&bytes[place]) || (place == 10 && bytes[place] == b' '));
-    if !separated {
+    // `time` accepts any separator between date and time, and a leap second only at the end of a month.
+    if !matches!(text.get(10..11)?, "T" | "t" | " ") {
         return None;
     }
-    let (year, month) = (digits(0, 4)?, within(digits(5, 2)?, 1, 12)?);
-    let day = within(digits(8, 2)?, 1, days_of_month(year, month))?;
-    let (hour, minute) = (within(digits(11, 2)?, 0, 23)?, within(digits(14, 2)?, 0, 59)?);
-    let second = within(digits(17, 2)?, 0, 60)?;
-
-    let mut rest = &bytes[19..];
-    let mut millisecond = 0;
-    if let [b'.', fraction @ ..] = rest {
-        let length = fraction.iter().take_while(|byte| byte.is_ascii_digit()).count();
-        if length == 0 {
-            return None;
-        }
-        let place = |index: usize| i64::from(fraction[..length].get(index).map_or(0, |byte| byte - b'0'));
-        millisecond = place(0) * 100 + place(1) * 10 + place(2);
-        rest = &fraction[length..];
-    }
-    let zone_minutes = match rest {
-        b"Z" | b"z" => 0,
-        [sign @ (b'+' | b'-'), _, _, b':', _, _] => {
-            let from = bytes.len() - 5;
-            let minutes = within(digits(from, 2)?, 0, 23)? * 60 + within(digits(from + 3, 2)?, 0, 59)?;
-            if *sign == b'-' { -minutes } else { minutes }
-        }
-        _ => return None,
-    };
-    let minutes = hour * 60 + minute - zone_minutes;
-    Some(days_since_1970(year, month, day) * DAY_MS + (minutes * 60 + second) * SECOND_MS + millisecond)
+    let is_leap = text.get(17..19)? == "60";
+    let text = if is_leap { &format!("{}59{}", &text[..17], &text[19..]) } else { text };
+    let at = OffsetDateTime::parse(text, &Rfc3339).ok()?;
+    Some((at.unix_timestamp() + i64::from(is_leap)) * SECOND_MS + i64::from(at.millisecond()))
 }
 
 /// `at` as RFC 3339 in UTC, to the second.
 pub fn format_time(at: TimestampMs) -> String {
-    let (days, seconds) = (at.get().div_euclid(DAY_MS), at.get().rem_euclid(DAY_MS) / SECOND_MS);
-    let year = (1..=9999).rev().find(|year| days_since_1970(*year, 1, 1) <= days).unwrap_or(1);
-    let month = (1..=12).rev().find(|month| days_since_1970(year, *month, 1) <= days).unwrap_or(1);
-    let day = days - days_since_1970(year, month, 1) + 1;
-    format!(
-        "{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}Z",
-        seconds / 3600,
-        seconds / 60 % 60,
-        seconds % 60
-    )
-}
-
-fn days_of_month(year: i64, month: i64) -> i64 {
-    let leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-    match month {
-        2 => 28 + i64::from(leap),
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
+    match OffsetDateTime::from_unix_timestamp(at.get().div_euclid(SECOND_MS)) {
+        Ok(at) => format!("{}T{:02}:{:02}:{:02}Z", at.date(), at.hour(), at.minute(), at.second()),
+        // Producers choose timestamps, so they can lie beyond the year 9999.
+        Err(_) => format!("{} ms after 1970", at.get()),
     }
-}
-
-/// Days from 1 January 1970 in the Gregorian calendar, with years that begin in March so that the leap day is the last.
-fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
-    let year = if month <= 2 { year - 1 } else { year };
-    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    year * 365 + year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400) + day_of_year - 719_468
 }
 
 #[cfg(test)]
@@ -201,16 +146,13 @@ mod tests {
     }
 
     #[test]
-    fn the_calendar_agrees_with_counting_days() {
-        let mut days = -719_162;
-        for year in 1..=2400 {
-            for month in 1..=12 {
-                for day in 1..=days_of_month(year, month) {
-                    assert_eq!(days_since_1970(year, month, day), days, "{year}-{month}-{day}");
-                    days += 1;
-                }
-            }
-        }
+    fn leap_seconds_and_extreme_times_are_handled() {
+        assert_eq!(read("2023-11-14T22:13:60Z"), read("2023-11-14T22:14:00Z"));
+        assert_eq!(read("1969-12-31T23:59:59.5Z"), Some(-500));
+        assert_eq!(read("2023-11-14x22:13:20Z"), None);
+        assert_eq!(read("2023-11-14T22:13:20+24:00"), None);
+        assert_eq!(format_time(TimestampMs(-1)), "1969-12-31T23:59:59Z");
+        assert_eq!(format_time(TimestampMs(i64::MAX)), "9223372036854775807 ms after 1970");
     }
 
     #[test]

@@ -304,18 +304,10 @@ fn listed(names: &[&str]) -> String {
 
 /// Day and minute, in UTC.
 fn date(unix_ms: i64) -> String {
-    let minutes = unix_ms.div_euclid(60_000);
-    let (days, minute) = (minutes.div_euclid(1_440), minutes.rem_euclid(1_440));
-    // Years that begin in March have their leap day at the end: 146,097 days are 400 of them.
-    let days = days + 719_468;
-    let (era, day) = (days.div_euclid(146_097), days.rem_euclid(146_097));
-    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let day = day - (153 * month + 2) / 5 + 1;
-    let (month, after) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
-    let year = year + era * 400 + after;
-    format!("{year}-{month:02}-{day:02} at {:02}:{:02} UTC", minute / 60, minute % 60)
+    match time::OffsetDateTime::from_unix_timestamp(unix_ms.div_euclid(1_000)) {
+        Ok(at) => format!("{} at {:02}:{:02} UTC", at.date(), at.hour(), at.minute()),
+        Err(_) => format!("{unix_ms} ms after 1970"),
+    }
 }
 
 #[cfg(test)]
