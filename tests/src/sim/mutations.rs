@@ -16,6 +16,7 @@ use super::cluster::scenarios::SCENARIOS;
 const SOURCES: &[&str] = &[
     "Cargo.toml",
     "Cargo.lock",
+    "build.rs",
     "src",
     "wire",
     "client",
@@ -380,7 +381,9 @@ mod tests {
         let workspace = workspace().unwrap();
         let patches = patches(&workspace).unwrap();
         assert!(patches.len() > 30, "only {} mutations", patches.len());
-        for patch in patches {
+        let crash_patches = patches_in(&workspace.join("tests/crash/mutations")).unwrap();
+        assert!(!crash_patches.is_empty(), "no mutations in tests/crash/mutations");
+        for patch in patches.into_iter().chain(crash_patches) {
             let text = fs::read_to_string(&patch).unwrap();
             assert!(scenario_of(&text).is_none_or(|name| SCENARIOS.iter().any(|known| known.name == name)));
             let check =
