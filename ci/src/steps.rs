@@ -101,6 +101,8 @@ pub(crate) const STEPS: &[Step] = &[
     check("alone", When::Full, 600, &["cargo", "check", "--package", "ringmain"]),
     // Clippy holds every run to the library of that version; the language and the dependencies only show here.
     check("oldest-rust", When::Full, 900, &["ci/oldest-rust"]),
+    // Licenses, advisories and sources of the dependencies. Installs cargo-deny if it is missing.
+    check("deny", When::Full, 900, &["ci/deny"]),
     // What others write to the disk could hide a sync that is missing.
     proof("synced", 300, &["synced"]),
     tests("tests", When::Whole, 1800, TESTS).in_company(),
@@ -131,12 +133,24 @@ pub(crate) const STEPS: &[Step] = &[
     Step { when: When::Full, ..proof("failover-killed", 900, FAILOVER_KILLED) },
     Step { when: When::Full, ..proof("failover-stopped", 600, FAILOVER_STOPPED) },
     Step { when: When::Full, ..proof("failover-cut", 600, FAILOVER_CUT) },
-    Step { when: When::Full, ..proof("follower", 300, &["failover", "--follower"]) },
-    Step { when: When::Full, ..proof("cluster-idle", 120, &["failover", "--idle"]) },
+    // Every run has these, but beside other steps, where their goals cannot be enforced.
+    Step { when: When::Full, ..proof("workers-strict", 300, &["failover", "--workers", "--strict"]) },
+    Step { when: When::Full, ..proof("restart-strict", 120, RESTART_STRICT) },
+    Step { when: When::Full, ..proof("frames-strict", 600, &["siege", "frames", "--strict"]) },
+    Step { when: When::Full, ..proof("stalled-strict", 600, &["siege", "stalled", "--strict"]) },
+    Step { when: When::Full, ..proof("partitions-strict", 300, PARTITIONS_STRICT) },
+    Step { when: When::Full, ..proof("follower", 300, &["failover", "--follower", "--strict"]) },
+    Step { when: When::Full, ..proof("cluster-idle", 120, &["failover", "--idle", "--strict"]) },
     Step { when: When::Full, ..proof("steady", 900, STEADY) },
     Step { when: When::Full, ..proof("cluster-many", 600, CLUSTER_MANY) },
-    Step { when: When::Full, ..proof("secure", 300, &["failover", "--secure", "--rate", "5000"]) },
-    Step { when: When::Full, ..proof("growth", 600, &["failover", "--growth", "--rate", "5000"]) },
+    Step {
+        when: When::Full,
+        ..proof("secure", 300, &["failover", "--secure", "--rate", "5000", "--strict"])
+    },
+    Step {
+        when: When::Full,
+        ..proof("growth", 600, &["failover", "--growth", "--rate", "5000", "--strict"])
+    },
     Step { when: When::Full, ..proof("sim-growths", 1800, SIM_GROWTHS) },
     Step { when: When::Full, ..proof("sim-identity", 900, SIM_IDENTITY) },
     Step { when: When::Full, ..proof("sim-transactions", 1800, SIM_TRANSACTIONS) },
@@ -145,15 +159,14 @@ pub(crate) const STEPS: &[Step] = &[
     Step { when: When::Full, ..proof("sim-nodes", 900, SIM_NODES) },
     Step { when: When::Full, ..proof("sim-clusters", 1800, SIM_CLUSTERS) },
     Step { when: When::Full, ..proof("sim-recoveries", 900, SIM_RECOVERIES) },
-    Step { when: When::Full, ..proof("sim-mutation", 1800, SIM_MUTATION) },
     Step { when: When::Full, ..proof("cold", 300, COLD) },
     Step { when: When::Full, ..proof("replay", 300, REPLAY) },
     Step { when: When::Full, ..proof("settling", 300, SETTLING) },
-    Step { when: When::Full, ..proof("idle", 120, &["siege", "idle"]) },
-    Step { when: When::Full, ..proof("arrivals", 120, &["siege", "arrivals"]) },
-    Step { when: When::Full, ..proof("rebalances", 120, &["siege", "rebalances"]) },
-    Step { when: When::Full, ..proof("crowds", 300, &["siege", "crowds"]) },
-    Step { when: When::Full, ..proof("scrapes", 180, &["siege", "scrapes"]) },
+    Step { when: When::Full, ..proof("idle", 120, &["siege", "idle", "--strict"]) },
+    Step { when: When::Full, ..proof("arrivals", 120, &["siege", "arrivals", "--strict"]) },
+    Step { when: When::Full, ..proof("rebalances", 120, &["siege", "rebalances", "--strict"]) },
+    Step { when: When::Full, ..proof("crowds", 300, &["siege", "crowds", "--strict"]) },
+    Step { when: When::Full, ..proof("scrapes", 180, &["siege", "scrapes", "--strict"]) },
     // Its broker listens where every other command expects one, or nobody.
     Step { needs: Some("build"), ..step("readme", When::Whole, 120, Work::Readme) },
     // Only where there is a browser.
@@ -180,6 +193,8 @@ pub(crate) const STEPS: &[Step] = &[
     Step { when: When::Full, ..proof("interop-traces", 600, &["interop", "traces"]) },
     check("release", When::Full, 900, &["cargo", "build", "--release", "--package", "ringmain"]),
     Step { needs: Some("release"), ..step("benchmarks", When::Full, 720, Work::Benchmarks) },
+    // Last, because it takes longest.
+    Step { when: When::Full, ..proof("sim-mutations", 14_400, SIM_MUTATIONS) },
 ];
 
 /// All that tests and proofs run, with the debug assertions and overflow checks that a release build leaves out. The compiler
@@ -216,9 +231,8 @@ const SIM_CLUSTERS: &[&str] = &["sim", "cluster", "--seeds", "60..10000", "--job
 const SIM_RECOVERIES: &[&str] =
     &["sim", "cluster", "--scenario", "lost-disks-come-back", "--seeds", "0..300", "--jobs", "2"];
 
-/// One of the mistakes that the simulator has to find; each is a build of its own. All are `cargo sim --mutations`.
-const SIM_MUTATION: &[&str] =
-    &["sim", "--mutations", "acknowledge_before_the_write_completes", "--jobs", "2"];
+/// Every bug that the simulator has to find; each is a build of its own.
+const SIM_MUTATIONS: &[&str] = &["sim", "--mutations", "--jobs", "2"];
 
 /// A thousand bits are `cargo rot`.
 const ROT: &[&str] = &["rot", "--flips", "200", "--brokers", "8"];
@@ -228,19 +242,20 @@ const FAILOVER: &[&str] = &["failover", "--times", "3", "--rate", "1000"];
 
 /// One build only: an upgrade from another one is `cargo failover --upgrade OLD`.
 const FAILOVER_RESTART: &[&str] = &["failover", "--upgrade", "--rate", "1000"];
+const RESTART_STRICT: &[&str] = &["failover", "--upgrade", "--rate", "1000", "--strict"];
 
-const FAILOVER_KILLED: &[&str] = &["failover", "--times", "50"];
-const FAILOVER_STOPPED: &[&str] = &["failover", "--times", "20", "--loss", "stopped"];
-const FAILOVER_CUT: &[&str] = &["failover", "--times", "20", "--loss", "cut"];
+const FAILOVER_KILLED: &[&str] = &["failover", "--times", "50", "--strict"];
+const FAILOVER_STOPPED: &[&str] = &["failover", "--times", "20", "--loss", "stopped", "--strict"];
+const FAILOVER_CUT: &[&str] = &["failover", "--times", "20", "--loss", "cut", "--strict"];
 
 /// 10,000 are `cargo failover --partitions 10000`.
-const CLUSTER_MANY: &[&str] = &["failover", "--partitions", "2000"];
+const CLUSTER_MANY: &[&str] = &["failover", "--partitions", "2000", "--strict"];
 
 /// Ten minutes in which processes, networks and disks go wrong.
-const CHAOS: &[&str] = &["failover", "--chaos", "600", "--rate", "2000"];
+const CHAOS: &[&str] = &["failover", "--chaos", "600", "--rate", "2000", "--strict"];
 
 /// Ten minutes in which nothing does, on busy cores.
-const STEADY: &[&str] = &["failover", "--steady", "600", "--rate", "2000"];
+const STEADY: &[&str] = &["failover", "--steady", "600", "--rate", "2000", "--strict"];
 
 /// Ten times; a hundred times is `cargo crash --kills 100 --torn --churn`.
 const KILL_9: &[&str] = &["crash", "--kills=10", "--torn", "--churn"];
@@ -259,11 +274,12 @@ const BULK: &[&str] =
 
 /// 10,000 are `cargo siege partitions`, and `--strict` holds them to the letter of their goals.
 const PARTITIONS: &[&str] = &["siege", "partitions", "--partitions", "2000"];
+const PARTITIONS_STRICT: &[&str] = &["siege", "partitions", "--partitions", "2000", "--strict"];
 
 /// A quarter of what `cargo siege` does by itself, or less.
-const COLD: &[&str] = &["siege", "cold", "--mebibytes", "512"];
-const REPLAY: &[&str] = &["siege", "replay", "--mebibytes", "256"];
-const SETTLING: &[&str] = &["siege", "settling", "--seconds", "5"];
+const COLD: &[&str] = &["siege", "cold", "--mebibytes", "512", "--strict"];
+const REPLAY: &[&str] = &["siege", "replay", "--mebibytes", "256", "--strict"];
+const SETTLING: &[&str] = &["siege", "settling", "--seconds", "5", "--strict"];
 
 /// Three Kafka clients of different origin, each with the others. All of them and all trials are `cargo interop`. From its restart on,
 /// the broker runs as in a container.
@@ -437,6 +453,18 @@ mod tests {
                 _ => false,
             };
             assert!(STEPS.iter().any(runs_it), "no step runs `cargo {command}`");
+        }
+    }
+
+    #[test]
+    fn a_full_run_enforces_goals_with_nothing_else_running() {
+        for step in STEPS.iter().filter(|step| step.when == When::Full) {
+            // `--mishaps` measures nothing.
+            if let Work::Proof(line @ ["siege" | "failover", ..]) = step.work
+                && !line.contains(&"--mishaps")
+            {
+                assert!(line.contains(&"--strict") && step.company == Company::Alone, "{}", step.name);
+            }
         }
     }
 
