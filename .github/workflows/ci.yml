@@ -1,0 +1,37 @@
+# Runs the same commands as a developer does. The steps are defined in ci/src/steps.rs.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: "17 2 * * 0"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  ci:
+    runs-on: ubuntu-24.04
+    timeout-minutes: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 360 || 60 }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Install the toolchain of rust-toolchain.toml
+        run: rustup toolchain install
+      # The `host` step would install these itself, but it does not run as root here.
+      - name: Install the programs listed in ci/src/host.rs
+        run: |
+          sudo apt-get --quiet update
+          sudo apt-get --quiet --yes --no-install-recommends install iproute2 nftables e2fsprogs xfsprogs btrfs-progs
+      - if: github.event_name == 'push' || github.event_name == 'pull_request'
+        run: cargo ci
+      - if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+        run: cargo ci --full
