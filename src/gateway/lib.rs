@@ -22,6 +22,7 @@ mod live;
 mod logins;
 mod messages;
 mod metrics;
+mod middleware;
 mod openapi;
 mod passwords;
 mod port;

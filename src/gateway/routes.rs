@@ -20,7 +20,7 @@ use super::messages::read::{self, MessagesDocument, READ};
 use super::problem::Problem;
 use super::query::Parameter;
 use super::topics::{self, LIST, MorePartitions, NewTopic, TopicChange};
-use super::{App, cluster, console, health, metrics, openapi, traffic};
+use super::{App, cluster, console, health, metrics, middleware, openapi};
 
 /// The type of most bodies.
 pub(super) const JSON: &str = "application/json";
@@ -285,7 +285,7 @@ pub(super) fn router(app: Arc<App>) -> Router {
         .merge(console::router())
         .fallback(nothing_here)
         .method_not_allowed_fallback(other_method)
-        .layer(from_fn_with_state(Arc::clone(&app), traffic::watch))
+        .layer(from_fn_with_state(Arc::clone(&app), middleware::watch))
         .with_state(app)
 }
 

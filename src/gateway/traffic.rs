@@ -1,26 +1,14 @@
 //! What HTTP clients have asked for, and how long it took, by route: for `/metrics`.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use axum::extract::{MatchedPath, Request, State};
-use axum::http::header::{AUTHORIZATION, X_CONTENT_TYPE_OPTIONS};
-use axum::http::{HeaderValue, Method};
-use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
+use axum::extract::Request;
 use tokio::time::Instant;
-
-use super::problem::Problem;
-use super::server::Sender;
-use super::{App, logins};
 
 /// Whoever looks whether the node lives has no certificate, and no password.
 const PROBES: [&str; 2] = ["/healthz", "/readyz"];
-/// What a request for something that there is not is counted as.
-const UNMATCHED: &str = "unmatched";
-/// What a method that no route has is counted as.
-const OTHER_METHOD: &str = "OTHER";
 /// Upper ends of the buckets: doublings from about a quarter of a millisecond to 8 s.
 pub(super) const BUCKET_NANOS: [u64; 16] = {
     let mut nanos = [1 << 18; 16];
@@ -56,7 +44,7 @@ pub(super) struct Times {
 }
 
 impl Traffic {
-    fn count(&self, kind: Kind, took: Duration) {
+    pub(super) fn count(&self, kind: Kind, took: Duration) {
         let mut routes = self.routes.lock().unwrap_or_else(PoisonError::into_inner);
         let times = routes.entry(kind).or_default();
         times.count += 1;
@@ -73,65 +61,14 @@ impl Traffic {
     }
 }
 
-/// Looks at every request first, and counts every answer.
-pub(super) async fn watch(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
-    let began = now();
-    let route = request.extensions().get::<MatchedPath>().map_or(UNMATCHED, MatchedPath::as_str).to_owned();
-    let method = name_of(request.method());
-    let response = match check(&app, &request) {
-        Ok(()) => logins::answer(&app, request, next).await,
-        Err(problem) => problem.into_response(),
-    };
-    let mut response = app.answer_room.keep(response).await;
-    // Whatever a record holds, no browser takes it for something else than it is said to be.
-    response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    app.traffic.count(Kind { route, method, status: response.status().as_u16() }, now() - began);
-    response
-}
-
-/// Whether it may be looked at.
-fn check(app: &App, request: &Request) -> Result<(), Problem> {
-    let sender: Option<&Sender> = request.extensions().get();
-    // Where there are users, he may log in instead.
-    let lacks_certificate =
-        sender.is_some_and(|sender| sender.lacks_certificate) && !app.logins.are_possible();
-    if lacks_certificate && !is_probe(request) {
-        let detail = "clients of this node need a certificate, and none was shown";
-        return Err(Problem::forbidden(detail));
-    }
-    let is_encrypted = sender.is_some_and(|sender| sender.is_encrypted);
-    app.names.check(request.version(), request.headers(), is_encrypted)?;
-    check_rate(app, request)
-}
-
 /// Whether it only asks if the node lives, or serves.
 pub(super) fn is_probe(request: &Request) -> bool {
     PROBES.contains(&request.uri().path())
 }
 
-/// Whether its sender may send it now. Who looks after the node is always answered.
-fn check_rate(app: &App, request: &Request) -> Result<(), Problem> {
-    let (Some(rate), Some(&Sender { address, .. })) = (&app.rate, request.extensions().get()) else {
-        return Ok(());
-    };
-    // Whoever tries passwords may do so at any path.
-    let has_password = request.headers().contains_key(AUTHORIZATION) || request.method() == Method::POST;
-    if !request.uri().path().starts_with("/v1/") && !has_password {
-        return Ok(());
-    }
-    rate.lock().unwrap_or_else(PoisonError::into_inner).take(now(), address)
-}
-
 /// The gateway's stopwatch.
 pub(super) fn now() -> Instant {
     Instant::now()
-}
-
-/// A client may send any word for a method: only known ones are names of their own.
-fn name_of(method: &Method) -> &'static str {
-    let known = [Method::GET, Method::HEAD, Method::POST, Method::PUT, Method::PATCH, Method::DELETE];
-    let names = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"];
-    known.iter().position(|known| known == method).map_or(OTHER_METHOD, |place| names[place])
 }
 
 #[cfg(test)]
@@ -149,7 +86,5 @@ mod tests {
         let told = traffic.tell();
         assert_eq!((told[&kind(200)].count, told[&kind(503)].count), (3, 1));
         assert_eq!(told[&kind(200)].buckets[..3], [1, 1, 0]);
-        assert_eq!(name_of(&Method::from_bytes(b"BREW").unwrap()), "OTHER");
-        assert_eq!(name_of(&Method::PATCH), "PATCH");
     }
 }

@@ -19,9 +19,11 @@ use ringmain_access::users::Users;
 use ringmain_wire::plural::agreeing;
 
 use super::config::{SettingsInForce, TopicSettings};
-use super::controller::REPLICATION_FACTOR_DEFAULT;
 use super::layout::{Layout, Places};
 use super::level::Level;
+
+/// Replicas a partition where nobody says how many and there are as many nodes.
+pub const REPLICATION_FACTOR_DEFAULT: u16 = 3;
 
 /// Topics of which it is remembered that they were deleted.
 const DELETED_MAX: usize = 1_000;

@@ -6,7 +6,6 @@
 mod settings;
 
 use std::collections::VecDeque;
-use std::ops::Range;
 
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
@@ -15,6 +14,8 @@ use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::ListChange;
 
 pub use self::settings::check_alter;
+pub use crate::catalog::REPLICATION_FACTOR_DEFAULT;
+pub use crate::decision::{Decided, Refusal};
 use ringmain_access::internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal};
 use ringmain_access::permissions::AlterAcls;
 use ringmain_access::quotas::AlterQuota;
@@ -33,9 +34,6 @@ use crate::offsets_topic::offsets_topic;
 pub const NAME_BYTES_MAX: usize = 249;
 /// Most partitions of one topic.
 pub const PARTITIONS_MAX: u32 = 100_000;
-
-/// Replicas a partition where nobody says how many and there are as many nodes.
-pub const REPLICATION_FACTOR_DEFAULT: u16 = 3;
 
 /// Nodes that new copies may go to.
 pub(crate) fn nodes(catalog: &Catalog) -> u16 {
@@ -159,28 +157,6 @@ pub struct DeleteTopic {
 
 /// What was decided, or why nothing was.
 pub type Decision = Result<Decided, Refusal>;
-
-/// What was decided.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Decided {
-    /// The topic is now as asked for; or would be, if asked only to validate.
-    Topic(TopicId),
-    /// The topic is gone.
-    Deleted(TopicId),
-    /// These producer ids are the asker's.
-    ProducerIds(Range<i64>),
-    /// Nothing stands in the way.
-    Valid,
-}
-
-/// Why nothing was decided.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
-    /// What each protocol has a code for.
-    pub reason: Reason,
-    /// What was wrong, which input, and what to do about it.
-    pub message: String,
-}
 
 /// Who asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,6 +13,7 @@ pub mod placement;
 pub mod auth;
 pub mod change;
 pub mod coordinator_settings;
+mod decision;
 pub mod group_settings;
 pub mod health;
 pub mod offsets_topic;

@@ -6,7 +6,7 @@ use ringmain_access::permissions::{ACLS_MAX, Acl, AlterAcls};
 use ringmain_shard::reason::Reason;
 
 use super::catalog::{Catalog, Change};
-use super::controller::{Decided, Refusal};
+use super::decision::{Decided, Refusal};
 use super::level::Level;
 use super::users::too_early;
 

@@ -4,7 +4,7 @@ use ringmain_access::quotas::{AlterQuota, ENTITIES_MAX};
 use ringmain_shard::reason::Reason;
 
 use super::catalog::{Catalog, Change};
-use super::controller::{Decided, Refusal};
+use super::decision::{Decided, Refusal};
 use super::level::Level;
 
 /// Nodes of an older release would limit nobody.

@@ -7,7 +7,7 @@ use ringmain_client::scram::Mechanism;
 use ringmain_shard::reason::Reason;
 
 use super::catalog::{Catalog, Change};
-use super::controller::{Decided, Refusal};
+use super::decision::{Decided, Refusal};
 use super::level::Level;
 
 /// Nodes of an older release would serve people without asking who they are.

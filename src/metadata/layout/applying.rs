@@ -9,8 +9,7 @@ use ringmain_wire::native::layout::Recovery;
 use super::places::Rows;
 use super::spread::{self, Avoided, Racked};
 use super::{LayoutChange, Move, Placed, Step, planning};
-use crate::catalog::Catalog;
-use crate::controller::REPLICATION_FACTOR_DEFAULT;
+use crate::catalog::{Catalog, REPLICATION_FACTOR_DEFAULT};
 
 /// The copy that the node of `copy` has now.
 fn current(members: &[ReplicaId], copy: ReplicaId) -> ReplicaId {

@@ -8,7 +8,7 @@ use ringmain_wire::plural::counted;
 
 use super::{LayoutChange, Move, Site, Step};
 use crate::catalog::{Catalog, Change};
-use crate::controller::{Decided, Refusal};
+use crate::decision::{Decided, Refusal};
 
 /// Most members of a cluster: every shard talks to every shard of every other node.
 pub(crate) const NODES_MAX: usize = 64;

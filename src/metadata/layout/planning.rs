@@ -7,8 +7,7 @@ use ringmain_wire::ids::{NodeId, PartitionId};
 use super::Move;
 use super::deciding::MOVES_MAX;
 use super::spread::{Racked, sharing};
-use crate::catalog::{Catalog, Topic};
-use crate::controller::REPLICATION_FACTOR_DEFAULT;
+use crate::catalog::{Catalog, REPLICATION_FACTOR_DEFAULT, Topic};
 
 const COPIES_WANTED: usize = REPLICATION_FACTOR_DEFAULT as usize;
 
