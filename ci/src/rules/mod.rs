@@ -2,6 +2,7 @@
 
 mod arrows;
 mod boundaries;
+mod cycles;
 mod documents;
 mod exports;
 mod file_length;
@@ -15,8 +16,15 @@ use self::tree::Tree;
 use crate::report::{Ended, Tally};
 
 /// Every rule, in the order in which they are reported.
-const RULES: &[Rule] =
-    &[boundaries::RULE, arrows::RULE, exports::RULE, file_length::RULE, large_types::RULE, documents::RULE];
+const RULES: &[Rule] = &[
+    boundaries::RULE,
+    arrows::RULE,
+    cycles::RULE,
+    exports::RULE,
+    file_length::RULE,
+    large_types::RULE,
+    documents::RULE,
+];
 
 /// Something that must hold everywhere in the tree.
 struct Rule {
