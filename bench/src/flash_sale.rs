@@ -31,7 +31,7 @@ pub struct FlashSale {
     pub url: String,
     /// A directory on its disk.
     pub directory: PathBuf,
-    /// Orders a second.
+    /// Orders per second.
     pub rate: f64,
     /// How long each step is measured.
     pub seconds: f64,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use rustls::ClientConnection;
 use rustls::pki_types::ServerName;
 
-/// rustls reads 4 KiB at a time: from here, and not from the kernel.
+/// Size of the buffer that serves the 4 KiB reads of rustls, so that they do not each go to the kernel.
 const CIPHERTEXT_BYTES: usize = 64 * 1024;
 
 /// A connection to a target.

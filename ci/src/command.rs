@@ -41,7 +41,7 @@ pub(crate) enum Ending {
     OutOfTime(Duration),
 }
 
-/// What came of it.
+/// The result of the demo.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     /// How it ended.

@@ -17,7 +17,7 @@ pub enum Reason {
     InvalidConfig,
     /// A partition count or replication factor that is not allowed.
     InvalidPartitions,
-    /// A topic of that name exists.
+    /// A topic with that name already exists.
     TopicExists,
     /// No such topic or partition.
     UnknownTopicOrPartition,

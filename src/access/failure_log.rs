@@ -18,7 +18,9 @@ const USER_BYTES_MAX: usize = 256;
 /// The source of failed logins. A field is `None` if it is unknown or stands for all sources beyond a limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Source {
+    /// The client's IP address.
     pub address: Option<IpAddr>,
+    /// The user name that the client gave.
     pub user: Option<String>,
 }
 

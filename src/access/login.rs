@@ -84,6 +84,7 @@ pub struct Logins {
     pub configured: Demand,
     /// The node runs with `--auth-bypass`: it enforces no mode.
     pub is_bypassed: bool,
+    /// The source of SCRAM nonces.
     pub nonces: Nonces,
     /// The rules that map client certificates to users. `None` if no certificates are requested.
     pub certificates: Option<UserRules>,

@@ -61,6 +61,7 @@ impl Admission {
 /// The session established by a client's last login.
 #[derive(Clone, Debug)]
 pub struct Session {
+    /// The name of the authenticated user.
     pub user: Arc<str>,
     way: Way,
     since: Mono,

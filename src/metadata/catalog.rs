@@ -19,9 +19,11 @@ use ringmain_access::users::Users;
 use ringmain_wire::plural::agreeing;
 
 use super::config::{SettingsInForce, TopicSettings};
-use super::controller::REPLICATION_FACTOR_DEFAULT;
 use super::layout::{Layout, Places};
 use super::level::Level;
+
+/// The default replication factor, if the cluster has that many nodes.
+pub const REPLICATION_FACTOR_DEFAULT: u16 = 3;
 
 /// The maximum number of deleted topics that are remembered.
 const DELETED_MAX: usize = 1_000;

@@ -6,7 +6,6 @@
 mod settings;
 
 use std::collections::VecDeque;
-use std::ops::Range;
 
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
@@ -15,6 +14,8 @@ use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::ListChange;
 
 pub use self::settings::check_alter;
+pub use crate::catalog::REPLICATION_FACTOR_DEFAULT;
+pub use crate::decision::{Decided, Refusal};
 use ringmain_access::internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal};
 use ringmain_access::permissions::AlterAcls;
 use ringmain_access::quotas::AlterQuota;
@@ -33,9 +34,6 @@ use crate::offsets_topic::offsets_topic;
 pub const NAME_BYTES_MAX: usize = 249;
 /// The maximum number of partitions of a topic.
 pub const PARTITIONS_MAX: u32 = 100_000;
-
-/// The default replication factor, if the cluster has that many nodes.
-pub const REPLICATION_FACTOR_DEFAULT: u16 = 3;
 
 /// Returns the number of nodes that can take new replicas.
 pub(crate) fn nodes(catalog: &Catalog) -> u16 {
@@ -159,28 +157,6 @@ pub struct DeleteTopic {
 
 /// The outcome of a command.
 pub type Decision = Result<Decided, Refusal>;
-
-/// The result of a successful command.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Decided {
-    /// The topic is now as requested, or would be if the request only validates.
-    Topic(TopicId),
-    /// The topic has been deleted.
-    Deleted(TopicId),
-    /// These producer ids now belong to the requester.
-    ProducerIds(Range<i64>),
-    /// The command is valid and has no other result.
-    Valid,
-}
-
-/// The reason why a command was rejected.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
-    /// The reason, which each protocol maps to an error code.
-    pub reason: Reason,
-    /// What was wrong, which input, and what to do about it.
-    pub message: String,
-}
 
 /// The source of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

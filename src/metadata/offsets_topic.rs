@@ -11,7 +11,7 @@ pub const BATCH_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// The maximum length of a string in a record, in bytes.
 pub const TEXT_BYTES_MAX: usize = i16::MAX as usize;
 
-/// Its partitions, as many as Kafka's.
+/// The number of partitions, as in Kafka.
 const PARTITIONS: u32 = 50;
 
 /// The segment size, as in Kafka. The newest segment is not compacted.
@@ -23,7 +23,7 @@ pub fn offsets_topic() -> CreateTopic {
     CreateTopic {
         name: OFFSETS_TOPIC.to_owned(),
         partitions: PARTITIONS,
-        // As many as there are nodes, up to the default.
+        // The number of nodes, up to the default.
         replication_factor: 0,
         configs: vec![
             config("cleanup.policy", "compact".to_owned()),

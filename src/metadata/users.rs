@@ -7,7 +7,7 @@ use ringmain_client::scram::Mechanism;
 use ringmain_shard::reason::Reason;
 
 use super::catalog::{Catalog, Change};
-use super::controller::{Decided, Refusal};
+use super::decision::{Decided, Refusal};
 use super::level::Level;
 
 /// Returns the error for users and ACLs while some nodes run an older release, which would serve clients without authentication.

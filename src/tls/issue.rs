@@ -25,7 +25,9 @@ const EARLIER: Duration = Duration::from_secs(3600);
 /// Certificate and key, as PEM.
 #[derive(Clone)]
 pub struct Issued {
+    /// The certificate, as PEM.
     pub certificate: String,
+    /// The private key, as PEM.
     pub key: String,
 }
 
@@ -33,15 +35,25 @@ pub struct Issued {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Holder {
     /// A broker with these hosts, and its node id in a cluster.
-    Node { hosts: Vec<Host>, node: Option<NodeId> },
+    Node {
+        /// The host names and addresses that the certificate is valid for.
+        hosts: Vec<Host>,
+        /// The node ID to put in the certificate, if any.
+        node: Option<NodeId>,
+    },
     /// A client of a broker.
-    Client { name: String },
+    Client {
+        /// The client's name, used as the certificate's subject.
+        name: String,
+    },
 }
 
 /// A host address or name. Certificates distinguish the two.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Host {
+    /// An IP address.
     Address(IpAddr),
+    /// A DNS name.
     Name(Ia5String),
 }
 

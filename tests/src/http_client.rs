@@ -18,7 +18,7 @@ pub struct Http {
     tls: Option<Arc<ClientConfig>>,
 }
 
-/// An answer.
+/// A response to a client.
 #[derive(Debug)]
 pub struct Answer {
     /// Its status.

@@ -76,7 +76,7 @@ pub struct Run {
 /// The build of the load generator.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Generator {
-    /// Its version.
+    /// The version of the kind.
     pub version: String,
     /// The commit that it was built from, where that is known.
     pub commit: Option<String>,
@@ -241,7 +241,7 @@ pub struct Integrity {
     pub readers: u64,
     /// Records found, by consumers or by reading all back. This and the counts below are of all readers together.
     pub found_records: u64,
-    /// Acknowledged and not found.
+    /// Records that were acknowledged but not found.
     pub lost_records: u64,
     /// Acknowledged, and not reached when the run was over: readers were still on their way.
     #[serde(default)]

@@ -14,7 +14,7 @@ use crate::error::ClientError;
 /// Where a record was stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Delivered {
-    /// Its partition.
+    /// The partition.
     pub partition: PartitionIndex,
     /// Its offset; `None` with acks=0, or for a duplicate so old that the broker no longer knows.
     pub offset: Option<Offset>,

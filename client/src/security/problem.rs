@@ -45,7 +45,7 @@ pub enum TlsProblem {
     NotSpoken,
     /// The other side closed the connection without responding: it does not speak TLS, or it was stopping.
     HungUp,
-    /// Anything else.
+    /// Any other computation.
     Other {
         /// The TLS error message.
         reason: String,

@@ -24,7 +24,7 @@ impl Force {
         }
     }
 
-    /// The wire form.
+    /// Returns the wire encoding.
     pub const fn number(self) -> u8 {
         match self {
             Self::Open => 0,

@@ -30,7 +30,9 @@ pub fn unknown_ends(topic: &str, partition: PartitionIndex) -> String {
 /// A group and its progress.
 #[derive(Clone, Debug, Default)]
 pub struct GroupStatus {
+    /// The group ID.
     pub name: String,
+    /// The coordinator's description of the group.
     pub group: DescribeGroupResponse,
     /// The partitions with committed offsets or assigned to members, ordered by topic and index.
     pub shares: Vec<Share>,
@@ -39,7 +41,9 @@ pub struct GroupStatus {
 /// A partition that a group reads.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Share {
+    /// The topic name.
     pub topic: String,
+    /// The partition index.
     pub partition: PartitionIndex,
     /// The committed offset and its commit time, or `None` if the group has not committed one.
     pub committed: Option<(Offset, TimestampMs)>,

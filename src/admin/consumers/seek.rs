@@ -19,10 +19,13 @@ pub struct Place {
 /// The change of a group's offset in one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Move {
+    /// The topic name.
     pub topic: String,
+    /// The partition index.
     pub partition: PartitionIndex,
     /// `None` if the group has no committed offset.
     pub from: Option<Offset>,
+    /// The new committed offset.
     pub to: Offset,
 }
 

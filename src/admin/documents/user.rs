@@ -28,6 +28,7 @@ answers! {
 }
 
 impl UsersDocument {
+    /// Builds the list of users.
     pub fn new(users: Vec<UserDescription>) -> Self {
         let user = |user: UserDescription| {
             // Mechanisms from a later release have no name here and are omitted.
@@ -39,6 +40,7 @@ impl UsersDocument {
 }
 
 impl UserDocument {
+    /// Describes a user and the SASL mechanisms that the user can authenticate with.
     pub fn new(name: String, superuser: bool, logins: impl IntoIterator<Item = Mechanism>) -> Self {
         let logins = logins.into_iter().map(|mechanism| mechanism.name().to_owned()).collect();
         Self { name, superuser, logins }

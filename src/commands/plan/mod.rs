@@ -23,6 +23,7 @@ use super::failure::Failure;
 use super::output::{write_document, write_text};
 use crate::common::Format;
 
+/// The subcommands of `ringmain plan`.
 #[derive(Debug, Subcommand)]
 pub enum PlanVerb {
     /// Estimate disk, network and partitions for a load; for a running cluster, also when its disks will be full.

@@ -42,6 +42,7 @@ pub(super) type Ticket = u64;
 pub struct Append {
     /// Identifies the append when its result is reported.
     pub number: u64,
+    /// The encoded record batch to append.
     pub batch: Bytes,
 }
 
@@ -49,7 +50,9 @@ pub struct Append {
 #[derive(Clone, Debug)]
 pub struct Delivery {
     pub(super) id: Name,
+    /// The partition that the marker is written to.
     pub partition: PartitionId,
+    /// The commit or abort marker.
     pub marker: Marker,
     /// When this coordinator first sent the marker.
     pub since: Mono,

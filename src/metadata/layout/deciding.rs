@@ -8,7 +8,7 @@ use ringmain_wire::plural::counted;
 
 use super::{LayoutChange, Move, Site, Step};
 use crate::catalog::{Catalog, Change};
-use crate::controller::{Decided, Refusal};
+use crate::decision::{Decided, Refusal};
 
 /// The maximum number of members. Every shard communicates with every shard of every other node.
 pub(crate) const NODES_MAX: usize = 64;
@@ -26,8 +26,11 @@ pub enum Unmovable {
     Unknown,
     /// The list of nodes is empty.
     Nowhere,
+    /// This node is listed more than once.
     Twice(NodeId),
+    /// This node is not a member of the cluster.
     NoMember(NodeId),
+    /// This node is leaving the cluster.
     Leaving(NodeId),
     /// The topic requires this many in-sync replicas.
     TooFew(u32),

@@ -46,7 +46,7 @@ pub(crate) struct ShardState {
     pub(crate) cluster: Option<Cluster>,
     pub(crate) growth: Growth,
     pub(crate) drivers: Drivers,
-    /// On shard 0.
+    /// Set on shard 0 only.
     pub(crate) controller: Option<Controller>,
     pub(crate) truncated: VecDeque<Truncated>,
 }

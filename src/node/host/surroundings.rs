@@ -15,7 +15,9 @@ use crate::host::components::AccessControl;
 /// The certificate state and TLS statistics of a node that has a certificate.
 #[derive(Debug)]
 pub struct EncryptionTold {
+    /// The status of the node's certificate.
     pub certificate: Standing,
+    /// The node's TLS handshake counters.
     pub handshakes: Arc<TlsCounters>,
     /// The TLS memory of this shard only.
     pub memory: Arc<TlsMemory>,

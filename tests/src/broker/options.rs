@@ -28,13 +28,13 @@ const SMALL_LOG_BYTES: u64 = 64 << 20;
 /// How a broker is started.
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 pub struct BrokerOptions {
-    /// Where its data lives.
+    /// Returns the data directory.
     #[arg(long)]
     pub data_dir: PathBuf,
     /// Where it listens; each shard has any free port of its own besides.
     #[arg(long)]
     pub native: SocketAddr,
-    /// How many shards it has.
+    /// The number of shards on the node.
     #[arg(long)]
     pub shards: u16,
     /// Memory of each shard for records.

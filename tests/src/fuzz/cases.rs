@@ -24,7 +24,7 @@ impl Cases {
         Ok(Self { target, corpus, seed, mutations })
     }
 
-    /// How many there are.
+    /// Returns the number of users.
     pub fn count(&self) -> u64 {
         self.corpus.len() as u64 + self.mutations
     }

@@ -66,9 +66,9 @@ counters! {
     shared_files_reused = "shared file used again",
     /// Log files without zeroes.
     log_files_allocated = "log file allocated",
-    /// Batches put into the log again.
+    /// Batches relogged.
     carried = "batch carried",
-    /// Log files given back.
+    /// Log files released.
     log_files_recycled = "log file recycled",
     /// Log files made of former ones.
     log_files_reused = "log file used again",
@@ -76,7 +76,7 @@ counters! {
     segments_inspected = "segment inspected",
     /// Index files written.
     index_files_written = "index file written",
-    /// Index files that spared a reader a scan.
+    /// Index files read instead of scanning a segment.
     index_files_read = "index file read",
     /// Inspections that were cancelled.
     inspections_cancelled = "inspection cancelled",

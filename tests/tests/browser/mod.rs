@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 /// What a page may take until it shows what is waited for.
 const SHOWN_WITHIN: Duration = Duration::from_secs(20);
-/// Between two looks.
+/// Interval between two checks.
 const LOOKED_AT_EVERY: Duration = Duration::from_millis(50);
 
 /// A browser with one page.

@@ -30,7 +30,7 @@ pub(super) struct Cluster {
     directories: Vec<tempfile::TempDir>,
     /// How nodes encrypt, and whose certificates clients of them trust.
     encrypted: Vec<Option<(TlsSettings, PathBuf)>>,
-    /// Of each node.
+    /// The number of shards per node.
     shards: u16,
     traces: Option<TraceSettings>,
     _ports: LoopbackPorts,

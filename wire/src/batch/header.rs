@@ -152,7 +152,7 @@ impl BatchHeader {
         Self { attributes: self.attributes.with_append_time(), max_timestamp: append_time, ..self }
     }
 
-    /// How the records are compressed.
+    /// Returns the records' compression codec.
     ///
     /// # Errors
     /// [`BatchError::CodecBits`] for the three values that name no codec.

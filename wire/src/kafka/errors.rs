@@ -38,10 +38,10 @@ macro_rules! errors {
 errors! {
     /// An unexpected error. The message or the log has details.
     UnknownServerError = -1, "UNKNOWN_SERVER_ERROR";
-    /// Nothing went wrong.
+    /// No error.
     #[default]
     None = 0, "NONE";
-    /// The offset lies below the log start or above the end.
+    /// The offset is below the log start or above the end.
     OffsetOutOfRange = 1, "OFFSET_OUT_OF_RANGE";
     /// A batch whose checksum is wrong, or that breaks the rules of its format.
     CorruptMessage = 2, "CORRUPT_MESSAGE";

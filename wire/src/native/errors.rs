@@ -33,9 +33,9 @@ pub enum ErrorCode {
     UnknownTopicOrPartition = 9,
     /// The offset is below the log start or beyond the log end.
     OffsetOutOfRange = 10,
-    /// A batch that breaks the rules of its format.
+    /// The batch is malformed.
     InvalidBatch = 11,
-    /// A batch whose checksum is wrong.
+    /// The batch's checksum is wrong.
     CorruptBatch = 12,
     /// A batch or frame above the configured size.
     MessageTooLarge = 13,

@@ -46,7 +46,7 @@ bodies! {
     }
     /// An assignment protocol.
     pub struct GroupProtocol {
-        /// Its name, such as `range`.
+        /// The strategy's name, such as `range`.
         pub name: String,
         /// The member's metadata for this protocol, which is passed to the leader.
         pub metadata: Vec<u8>,
@@ -198,7 +198,7 @@ bodies! {
     }
     /// A group in a list.
     pub struct GroupListing {
-        /// Its name.
+        /// The group's name.
         pub group: String,
         /// The state, named as in Kafka: `Empty`, `PreparingRebalance`, `CompletingRebalance` or `Stable`. Groups with coordinator-side
         /// assignment use `Assigning` and `Reconciling` instead of the middle two.
@@ -263,7 +263,7 @@ bodies! {
     }
     /// A past rebalance.
     pub struct GroupRebalance {
-        /// When it began.
+        /// When the rebalance began.
         pub at: TimestampMs,
         /// When every member had an assignment; `None` if that has not happened.
         pub ended: Option<TimestampMs>,
@@ -341,7 +341,7 @@ codes! {
     UnknownGroup = 69, "unknown_group", "there is no such group";
     /// Join again with the member ID in the response.
     MemberIdRequired = 79, "member_id_required", "join again with the member id in the response";
-    /// No more members, groups or offsets fit.
+    /// There is no capacity for more members, groups or offsets.
     Full = 81, "full", "the group's coordinator has no capacity for more members, groups or offsets";
     /// Another member has taken over the instance id.
     FencedInstance = 82, "fenced_instance", "another member has taken over this instance id";

@@ -94,7 +94,7 @@ pub enum CopyWord {
     },
     /// Requests a vote.
     AskVote {
-        /// Where the candidate's log ends.
+        /// The end of the candidate's log.
         position: LogPosition,
         /// False for a pre-vote.
         is_real: bool,
@@ -113,7 +113,7 @@ pub enum CopyWord {
 /// An entry of a partition's log.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub enum CopyEntry {
-    /// An epoch begins.
+    /// The start of an epoch.
     EpochStart {
         /// The epoch.
         epoch: LeaderEpoch,

@@ -73,7 +73,7 @@ struct Cluster {
     not_deleted: Vec<Reason>,
     beaten: Mono,
     leaders_elected: usize,
-    /// Who votes until the log names others.
+    /// The voters until the log names others.
     initial: Voters,
 }
 

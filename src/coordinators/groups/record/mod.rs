@@ -25,11 +25,30 @@ use super::{Committed, Name};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
     /// The committed offset of a partition; `None` deletes it.
-    Offset { group: Name, topic: String, partition: PartitionIndex, committed: Option<Committed> },
+    Offset {
+        /// The group ID.
+        group: Name,
+        /// The topic name.
+        topic: String,
+        /// The partition index.
+        partition: PartitionIndex,
+        /// The committed offset, or `None` for a tombstone.
+        committed: Option<Committed>,
+    },
     /// A generation with its assignments; `None` deletes the group.
-    Group { group: Name, generation: Option<Generation> },
+    Group {
+        /// The group ID.
+        group: Name,
+        /// The generation, or `None` for a tombstone.
+        generation: Option<Generation>,
+    },
     /// A part of a consumer protocol group.
-    Consumer { group: Name, record: ConsumerRecord },
+    Consumer {
+        /// The group ID.
+        group: Name,
+        /// The part of the group's state that changed.
+        record: ConsumerRecord,
+    },
 }
 
 /// A generation of a group, as stored in the log.
@@ -37,11 +56,15 @@ pub enum Record {
 pub struct Generation {
     /// The protocol type; `None` if the group was only ever used to commit offsets.
     pub protocol_type: Option<String>,
+    /// The generation ID.
     pub number: i32,
+    /// The selected protocol (for consumers, the assignor), if any.
     pub protocol: Option<String>,
+    /// The member ID of the group leader, if any.
     pub leader: Option<Name>,
     /// When the group entered its state; `None` in old record versions.
     pub since: Option<TimestampMs>,
+    /// The members with their assignments.
     pub members: Vec<MemberRecord>,
 }
 

@@ -416,7 +416,7 @@ impl World {
             }
             self.carry_out(node, shard, now, effect)?;
         }
-        // Its memory serves the next turn.
+        // Reuse the allocation in the next iteration.
         self.effects = effects;
         self.replace_refused(node)?;
         if !self.nodes[node].is_up(start) || self.nodes[node].shards[place].has_stopped {
