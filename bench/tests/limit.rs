@@ -1,4 +1,4 @@
-//! `bench limit` from its options to its report, short, on the disk of the build directory.
+//! A short end-to-end test of `bench limit`, on the build directory's disk.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -48,6 +48,6 @@ fn a_short_run_reports_every_part_in_time_and_leaves_nothing_behind() {
     {
         assert!(text.contains(wanted), "{wanted:?} is missing in\n{text}");
     }
-    // So short a run has no 99.9th percentile to show.
+    // The run is too short to have a 99.9th percentile.
     assert_eq!(parked.light_load.latency.p999_us, None);
 }

@@ -1,4 +1,4 @@
-//! A report in a real browser, where there is one: its script runs, and nothing is complained about.
+//! Opens a report in a real browser, if one is installed, and checks that its script runs without errors.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -19,7 +19,7 @@ fn browser() -> Option<PathBuf> {
 #[test]
 fn a_browser_shows_every_chart_and_complains_of_nothing() {
     let Some(browser) = browser() else {
-        // No skip that `cargo ci` would count: what the page holds is tested without a browser.
+        // Not reported to `cargo ci` as a skip: the page's content is tested without a browser.
         let words = "no Chromium or Chrome on the PATH: the report was not opened in a browser\n";
         std::io::stderr().write_all(words.as_bytes()).unwrap();
         return;
@@ -40,7 +40,7 @@ fn a_browser_shows_every_chart_and_complains_of_nothing() {
         .arg("--dump-dom")
         .arg(format!("file://{}", page.display()));
     if rustix::process::geteuid().is_root() {
-        // It refuses to start as root otherwise.
+        // The browser refuses to start as root otherwise.
         command.arg("--no-sandbox");
     }
     let output = command.output().unwrap();

@@ -4,7 +4,7 @@ use core::fmt;
 
 use crate::steps::{self, Step};
 
-/// What `--help` prints, and what follows a wrong argument.
+/// The text printed by `--help` and after an invalid argument.
 pub(crate) const USAGE: &str = "\
 Usage: cargo ci [--quick | --full] [--only STEP] [--list]
 
@@ -17,19 +17,19 @@ the exit code is 0 only if nothing failed, and under CI=true a skip is a failure
   --list       print the steps that would run, and run none
   --help       this text";
 
-/// What was asked for.
+/// The action requested on the command line.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Request {
-    /// Print the usage and end.
+    /// Print the usage and exit.
     Help,
     /// Run or list steps.
     Run(Arguments),
 }
 
-/// Which steps to take.
+/// Selects the steps to run.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Arguments {
-    /// Only what ends within minutes.
+    /// Run only the steps that finish within minutes.
     pub(crate) quick: bool,
     /// Also the README's blocks marked `full`.
     pub(crate) full: bool,
@@ -39,21 +39,21 @@ pub(crate) struct Arguments {
     pub(crate) only: Option<&'static str>,
 }
 
-/// A command line that asks for nothing we can do.
+/// An invalid command line.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum UsageError {
-    /// No such flag.
+    /// An unknown flag.
     Unknown(String),
-    /// `--only` without a name behind it.
+    /// `--only` without a step name.
     StepMissing,
-    /// `--only` with a name that no step has.
+    /// `--only` with an unknown step name.
     StepUnknown(String),
-    /// `--quick` and `--full` at once.
+    /// Both `--quick` and `--full`.
     QuickAndFull,
 }
 
 impl Arguments {
-    /// Reads the words behind `cargo ci`.
+    /// Parses the arguments of `cargo ci`.
     pub(crate) fn parse(words: impl IntoIterator<Item = String>) -> Result<Request, UsageError> {
         let mut arguments = Self::default();
         let mut words = words.into_iter();

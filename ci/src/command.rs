@@ -1,4 +1,4 @@
-//! Runs one command line under a time budget, with everything it starts, and hands over what it writes.
+//! Runs a command and its child processes under a time limit, and captures the output.
 
 use core::fmt;
 use core::time::Duration;
@@ -12,45 +12,45 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread;
 use std::time::Instant;
 
-/// The last lines kept in memory; the log has them all.
+/// Number of trailing lines kept in memory; the log has them all.
 const OUTPUT_LINES_MAX: usize = 20_000;
-/// How long output may still trickle in once the command has ended.
+/// How long to wait for remaining output after the command has exited.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// What to run.
+/// A command to run.
 #[derive(Debug)]
 pub(crate) struct Invocation {
-    /// Leading `NAME=VALUE` words are its environment, then come the program and its arguments.
+    /// Leading `NAME=VALUE` words set environment variables; the rest are the program and its arguments.
     pub(crate) words: Vec<String>,
-    /// Further environment.
+    /// Additional environment variables.
     pub(crate) environment: Vec<(String, String)>,
-    /// Where it runs.
+    /// The working directory.
     pub(crate) directory: PathBuf,
-    /// Everything that it writes is kept here.
+    /// The file that receives all output.
     pub(crate) log: PathBuf,
-    /// It is killed after this long.
+    /// The command is killed after this long.
     pub(crate) budget: Duration,
 }
 
-/// How it ended.
+/// How a command ended.
 #[derive(Debug)]
 pub(crate) enum Ending {
-    /// With this status.
+    /// The command exited with this status.
     Exited(ExitStatus),
-    /// Killed, because this budget was used up.
+    /// The command was killed for exceeding this time limit.
     OutOfTime(Duration),
 }
 
 /// The result of the demo.
 #[derive(Debug)]
 pub(crate) struct Outcome {
-    /// How it ended.
+    /// How the command ended.
     pub(crate) ending: Ending,
     /// The last lines of its standard output and error, in the order in which they were written.
     pub(crate) output: Vec<String>,
 }
 
-/// What the threads around the child report.
+/// Events from the threads that monitor the child process.
 enum Event {
     Line(String),
     OutputClosed,
@@ -58,10 +58,10 @@ enum Event {
 }
 
 impl Invocation {
-    /// Runs it to its end; `on_line` sees every line as soon as it is written.
+    /// Runs the command to completion, passing each output line to `on_line` as it is written.
     ///
     /// # Errors
-    /// When it cannot be started or its log cannot be written.
+    /// Fails if the command cannot be started or its log cannot be written.
     pub(crate) fn run(&self, on_line: &mut dyn FnMut(&str)) -> io::Result<Outcome> {
         let mut log = BufWriter::new(File::create(&self.log)?);
         let (output, mut child) = self.start()?;
@@ -77,7 +77,7 @@ impl Invocation {
             Some(status) => Ending::Exited(status),
             None => Ending::OutOfTime(self.budget),
         };
-        // What it left running goes too, which closes the output that those processes share.
+        // Kill any leftover processes, which closes the output pipe that they share.
         guard.release()?;
         watch.until_closed(&events, now() + DRAIN_TIME_MAX)?;
         let output = watch.output.into();
@@ -92,10 +92,10 @@ impl Invocation {
             line.split_first().ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "no program"))?;
         let (reader, writer) = io::pipe()?;
         let mut command = Command::new(program);
-        // Proofs are started from where a build for this host leaves them.
+        // Test programs are run from the output directory of a native build.
         command.env_remove("CARGO_BUILD_TARGET");
         if !io::stdout().is_terminal() {
-            // Whoever watches is at work, and builds again.
+            // Non-interactive builds are one-off. A user at a terminal will build again.
             let unsaid = USED_ONCE.iter().filter(|(name, _)| std::env::var_os(name).is_none());
             command.envs(unsaid.copied());
         }
@@ -114,7 +114,7 @@ impl Invocation {
     }
 }
 
-/// Follows a running command.
+/// Collects the output of a running command.
 struct Watch<'run> {
     output: VecDeque<String>,
     log: &'run mut BufWriter<File>,
@@ -122,7 +122,7 @@ struct Watch<'run> {
 }
 
 impl Watch<'_> {
-    /// Passes lines on until the command ends; `None` if it has not by `deadline`.
+    /// Forwards lines until the command exits. Returns `None` if it is still running at `deadline`.
     fn until_exit(&mut self, events: &Receiver<Event>, deadline: Instant) -> io::Result<Option<ExitStatus>> {
         loop {
             match events.recv_timeout(deadline.saturating_duration_since(now())) {
@@ -137,7 +137,7 @@ impl Watch<'_> {
         }
     }
 
-    /// Passes on what was still in the pipe, until `deadline` at most.
+    /// Forwards the output remaining in the pipe, until `deadline` at the latest.
     fn until_closed(&mut self, events: &Receiver<Event>, deadline: Instant) -> io::Result<()> {
         while let Ok(event) = events.recv_timeout(deadline.saturating_duration_since(now())) {
             match event {
@@ -159,14 +159,14 @@ impl Watch<'_> {
     }
 }
 
-/// Kills a command's process group as soon as we let go of it, and therefore also when we are killed ourselves.
+/// Kills a command's process group when released or dropped, and therefore also if this process is killed.
 struct Guard {
     shell: Child,
     _held: ChildStdin,
 }
 
 impl Guard {
-    /// A shell that waits for the end of its input, outside the group that a terminal's Ctrl-C reaches.
+    /// Starts a shell that kills the group when its input closes. It runs outside the group that a terminal's Ctrl-C reaches.
     fn over(child: &Child) -> io::Result<Self> {
         let mut shell = Command::new("sh")
             .args(["-c", "read -r _; kill -KILL \"-$0\" 2>/dev/null"])
@@ -197,16 +197,15 @@ fn forward_lines(output: PipeReader, events: &SyncSender<Event>) {
             return;
         }
     }
-    // Nobody listens any more once the run has given up on this output.
+    // The receiver is gone if the run has stopped waiting for this output.
     drop(events.send(Event::OutputClosed));
 }
 
-/// What a build that is used once can do without: notes for the next one, line numbers for debuggers, and a second optimisation of
-/// each crate as a whole.
+/// Settings for a one-off build: no incremental cache, no debug info and no crate-local LTO.
 const USED_ONCE: [(&str, &str); 3] =
     [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "0"), ("CARGO_PROFILE_DEV_LTO", "off")];
 
-/// Whether `CI=true` says that this is a server, which hears no excuses.
+/// Returns whether `CI=true` marks this as a CI server, where skips count as failures.
 pub(crate) fn on_server() -> bool {
     std::env::var_os("CI").is_some_and(|value| value == "true")
 }
@@ -218,7 +217,7 @@ pub(crate) fn now() -> Instant {
 }
 
 impl Ending {
-    /// Whether the command did what it should.
+    /// Returns whether the command exited successfully.
     pub(crate) fn succeeded(&self) -> bool {
         matches!(self, Self::Exited(status) if status.success())
     }
@@ -291,8 +290,8 @@ mod tests {
         assert!(!runs(&outcome.output[0]));
     }
 
-    /// Whether a process goes on running. One that is dead and only waits to be collected does not, and one that has
-    /// closed its files may take a moment to get there.
+    /// Returns whether a process keeps running. A zombie does not count, and a process that has closed its files may take a moment to
+    /// become one.
     fn runs(pid: &str) -> bool {
         (0..10_000).all(|_| {
             thread::yield_now();

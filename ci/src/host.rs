@@ -1,9 +1,9 @@
-//! Programs that tests ask of the host. On a server they are installed where they are missing; elsewhere the tests say what they leave out.
+//! Host programs that tests need. A CI server installs the missing ones; elsewhere, the tests report what they skip.
 
 use std::env;
 use std::path::Path;
 
-/// Each with Debian's package that has it.
+/// Each program and the Debian package that provides it.
 const PROGRAMS: &[(&str, &str)] = &[
     ("ip", "iproute2"),
     ("nft", "nftables"),

@@ -2,9 +2,9 @@
 
 use crate::report::Tally;
 
-/// Counts of a line such as `test result: ok. 12 passed; 0 failed; 1 ignored; …`; `None` for any other line.
+/// Parses a line such as `test result: ok. 12 passed; 0 failed; 1 ignored; …`. Returns `None` for any other line.
 ///
-/// An ignored test is a skipped one: somebody wrote it and nobody ran it.
+/// An ignored test counts as skipped, because it exists but was not run.
 pub(crate) fn summary(line: &str) -> Option<Tally> {
     let counts = line.trim_start().strip_prefix("test result: ")?.split_once(". ")?.1;
     let mut tally = Tally::default();
@@ -21,7 +21,7 @@ pub(crate) fn summary(line: &str) -> Option<Tally> {
     Some(tally)
 }
 
-/// Whether the line reports a test that passed: of no interest when another one failed.
+/// Returns whether the line reports a passed test. Such lines are omitted from failure output.
 pub(crate) fn is_passed_test(line: &str) -> bool {
     line.starts_with("test ") && line.ends_with(" ... ok")
 }

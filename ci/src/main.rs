@@ -1,6 +1,6 @@
-//! `cargo ci`: the one command that a laptop and the server run.
+//! `cargo ci`: the single command that runs all checks, both locally and on the CI server.
 //!
-//! Must never import another member of this workspace: it has to run, and say why, when none of them compiles.
+//! Must never import another workspace member: it has to run and report the failure even if none of them compiles.
 
 mod arguments;
 mod command;

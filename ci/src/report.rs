@@ -1,4 +1,4 @@
-//! What a run prints: a line when a step starts, one when it ends, the output of what failed, the count at the end.
+//! Prints a run's progress: a line at the start and end of each step, the output of failed steps, and the final counts.
 
 use core::ops::AddAssign;
 use core::time::Duration;
@@ -7,34 +7,34 @@ use std::io::{self, IsTerminal, Stdout, Write};
 
 use crate::command;
 
-/// A failed step shows at most this many of the last lines it wrote; its log has them all.
+/// Maximum trailing output lines shown for a failed step; its log has them all.
 pub(crate) const TAIL_LINES_MAX: usize = 400;
 
-/// How many individual checks ended how.
+/// Counts of individual checks by outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Tally {
-    /// Checks that held.
+    /// Checks that passed.
     pub(crate) passed: usize,
-    /// Checks that did not.
+    /// Checks that failed.
     pub(crate) failed: usize,
     /// Checks that could not run here.
     pub(crate) skipped: usize,
 }
 
 impl Tally {
-    /// One check that held.
+    /// One passed check.
     pub(crate) const PASSED: Self = Self { passed: 1, failed: 0, skipped: 0 };
-    /// One check that did not.
+    /// One failed check.
     pub(crate) const FAILED: Self = Self { passed: 0, failed: 1, skipped: 0 };
     /// One check that could not run.
     pub(crate) const SKIPPED: Self = Self { passed: 0, failed: 0, skipped: 1 };
 
-    /// Takes `skips` tests that told us they could not run out of the passed ones: libtest believes they passed.
+    /// Moves `skips` tests from passed to skipped. libtest counts tests that report a skip as passed.
     pub(crate) fn with_skips(self, skips: usize) -> Self {
         Self { passed: self.passed.saturating_sub(skips), skipped: self.skipped + skips, ..self }
     }
 
-    /// The same where a skip is a failure.
+    /// Returns the tally with skips counted as failures.
     pub(crate) fn without_excuse(self) -> Self {
         Self { failed: self.failed + self.skipped, skipped: 0, ..self }
     }
@@ -48,20 +48,20 @@ impl AddAssign for Tally {
     }
 }
 
-/// How a step ended.
+/// The result of a step.
 #[derive(Debug, Default)]
 pub(crate) struct Ended {
-    /// Its checks.
+    /// The counts of its checks.
     pub(crate) tally: Tally,
-    /// Lines worth reading in any case: skips, blocks of the README.
+    /// Lines that are always shown, such as skips and README block results.
     pub(crate) remarks: Vec<String>,
-    /// Why it failed, one line a complaint.
+    /// The reasons for failure, one per line.
     pub(crate) complaints: Vec<String>,
-    /// The end of what its command wrote, shown if it failed.
+    /// The tail of the command's output, shown on failure.
     pub(crate) output: Vec<String>,
 }
 
-/// The page that a run writes.
+/// Writes the report of a run.
 pub(crate) struct Report<Out = Stdout> {
     out: Out,
     terminal: bool,
@@ -72,7 +72,7 @@ pub(crate) struct Report<Out = Stdout> {
 }
 
 impl Report {
-    /// To standard output: with live progress on a terminal, plain lines elsewhere. Under `CI=true` skips fail.
+    /// Creates a report on standard output, with live progress on a terminal and plain lines otherwise. With `CI=true`, skips fail.
     pub(crate) fn to_stdout() -> Self {
         Self::new(io::stdout(), io::stdout().is_terminal(), !command::on_server())
     }
@@ -90,12 +90,12 @@ impl<Out: Write> Report<Out> {
         }
     }
 
-    /// A step begins.
+    /// Reports the start of a step.
     pub(crate) fn handle_start(&mut self, step: &'static str, what: &str) {
         self.line(&format!("start   {step:<14} {what}"));
     }
 
-    /// A step wrote a line; on a terminal the latest one is shown until the next.
+    /// Shows a step's latest output line as live progress, on a terminal only.
     pub(crate) fn handle_progress(&mut self, text: &str) {
         if !self.terminal {
             return;
@@ -105,12 +105,12 @@ impl<Out: Write> Report<Out> {
         self.progress_shown = true;
     }
 
-    /// Whether this step is over and has failed.
+    /// Returns whether `step` has finished and failed.
     pub(crate) fn has_failed(&self, step: &str) -> bool {
         self.failed_steps.contains(step)
     }
 
-    /// A step is over.
+    /// Reports the end of a step.
     pub(crate) fn handle_end(&mut self, step: &'static str, took: Duration, ended: Ended) {
         let tally = if self.excuses { ended.tally } else { ended.tally.without_excuse() };
         let failed = tally.failed > 0;
@@ -136,7 +136,7 @@ impl<Out: Write> Report<Out> {
         self.total += tally;
     }
 
-    /// Prints the time that the run took and the last line, and returns what that says.
+    /// Prints the elapsed time and the final counts, and returns the counts.
     pub(crate) fn finish(&mut self, took: Duration) -> Tally {
         self.line(&format!("all of it took {:.0} s", took.as_secs_f64()));
         if !self.failed_steps.is_empty() {
@@ -155,7 +155,7 @@ impl<Out: Write> Report<Out> {
         self.write(&format!("{text}\n"));
     }
 
-    /// A closed standard output must not end the checks: the exit code still tells.
+    /// Ignores write errors: a closed standard output must not abort the checks, and the exit code still reports the result.
     fn write(&mut self, text: &str) {
         drop(self.out.write_all(text.as_bytes()).and_then(|()| self.out.flush()));
     }

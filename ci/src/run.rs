@@ -1,5 +1,4 @@
-//! Takes the planned steps in order, two at a time where they suit each other; a failed one keeps only those from running
-//! that need it.
+//! Runs the planned steps in order, two at a time if they are compatible. A failed step blocks only the steps that depend on it.
 
 use core::slice::Iter;
 use std::io;
@@ -16,7 +15,7 @@ use crate::skips::{self, Skips};
 use crate::steps::{self, Company, Step, Work};
 use crate::workspace::Workspace;
 
-/// How many steps run at a time in company: one that computes keeps a small machine busy while another waits.
+/// Number of concurrent steps. A CPU-bound step keeps a small machine busy while another waits.
 const LANES: usize = 2;
 
 /// Runs `plan`.
@@ -36,7 +35,7 @@ pub(crate) fn run(plan: &[&'static Step], workspace: &Workspace, report: &mut Re
     }
 }
 
-/// Takes the next step, if any is left, and says so before another can be taken.
+/// Takes the next step, if any, and reports its start before another can be taken.
 fn begin_next(
     waiting: &Mutex<Iter<'_, &'static Step>>,
     report: &Mutex<&mut Report>,
@@ -88,7 +87,7 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("a lane that panicked ends the run")
 }
 
-/// What a command line adds to the count.
+/// How a command contributes to the counts.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Counting {
     One,
@@ -106,7 +105,7 @@ fn run_command(
     let command = line.join(" ");
     let mut environment = vec![(skips::FILE_VARIABLE.to_owned(), skips.file().display().to_string())];
     if std::env::var_os("CI").is_some() {
-        // A build that is used once keeps nothing for the next one.
+        // A one-off build needs no incremental cache.
         environment.push(("CARGO_INCREMENTAL".to_owned(), "0".to_owned()));
     }
     let invocation = Invocation {
@@ -141,7 +140,7 @@ fn run_command(
     Ok(ended)
 }
 
-/// Sums the summaries. A run that failed without a failed test did not compile or crashed: that counts as one.
+/// Sums the test summaries. A failed run without a failed test did not compile or crashed, and counts as one failure.
 fn count_tests(summaries: &[Tally], succeeded: bool) -> Ended {
     let mut ended = Ended::default();
     for &summary in summaries {

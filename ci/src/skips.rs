@@ -1,8 +1,8 @@
-//! The contract by which a test says that it could not run here.
+//! The protocol by which a test reports that it could not run on this host.
 //!
-//! It writes one whole line, `SKIPPED name: why`, to standard error and appends the same line to the file that the
-//! environment variable [`FILE_VARIABLE`] names, if it is set: libtest may hide or split what goes to standard error.
-//! In test code, `ringmain_tests::skip::skip` does both. A line seen in both places counts once.
+//! The test writes the line `SKIPPED name: why` to standard error and, because libtest may hide or split that output, also appends it to
+//! the file named by the environment variable [`FILE_VARIABLE`], if set. In test code, `ringmain_tests::skip::skip` does both. A line seen
+//! in both places counts once.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -20,7 +20,7 @@ pub(crate) struct Skips {
 }
 
 impl Skips {
-    /// None so far; what an earlier run left in `file` is removed.
+    /// Creates an empty set, removing any `file` left by an earlier run.
     pub(crate) fn collect_in(file: PathBuf) -> io::Result<Self> {
         match fs::remove_file(&file) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -33,7 +33,7 @@ impl Skips {
         &self.file
     }
 
-    /// Takes note of a line of output if it is a skip.
+    /// Records an output line if it reports a skip.
     pub(crate) fn handle_line(&mut self, line: &str) {
         let line = line.trim();
         if line.strip_prefix("SKIPPED ").is_some_and(|rest| rest.contains(": ")) {

@@ -1,4 +1,4 @@
-//! The table of everything `cargo ci` does; a further step is one row.
+//! The table of all `cargo ci` steps. To add a step, add a row.
 
 use core::fmt;
 use core::time::Duration;
@@ -8,29 +8,29 @@ use crate::arguments::Arguments;
 /// One row of the table.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Step {
-    /// What `--only` calls it.
+    /// The step's name, as used by `--only`.
     pub(crate) name: &'static str,
     /// Which runs include it.
     pub(crate) when: When,
-    /// What is done.
+    /// What the step does.
     pub(crate) work: Work,
-    /// After this long it is killed and has failed, compilation included.
+    /// Time limit, including compilation. A step that exceeds it is killed and fails.
     pub(crate) budget: Duration,
-    /// A step whose product this one uses: if that failed, this one is not run.
+    /// A step whose output this one uses. If it fails, this one is not run.
     pub(crate) needs: Option<&'static str>,
     /// Whether other steps may run at the same time.
     pub(crate) company: Company,
 }
 
-/// What a step makes of others that run at the same time.
+/// Whether a step can run concurrently with others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Company {
-    /// It begins when all above it have ended, and has the machine for itself.
+    /// Starts after all earlier steps have finished, and has the machine to itself.
     Alone,
-    /// It runs beside its neighbours in the table that say the same: one computes while another waits for a disk, for a
-    /// client that stalls, or for a linker.
+    /// Runs concurrently with adjacent steps that also allow it: one computes while another waits for a disk, a stalled client or the
+    /// linker.
     Welcome,
-    /// The same, but it only computes, and leaves the processor to a neighbour that waits for an answer in time.
+    /// Like `Welcome`, but CPU-bound, so it runs at low priority and yields to latency-sensitive steps.
     Polite,
 }
 
@@ -39,7 +39,7 @@ pub(crate) enum Company {
 pub(crate) enum When {
     /// Every run.
     Always,
-    /// `--quick` only: `--full` has a step that covers it.
+    /// `--quick` only: other runs have a step that covers it.
     Quick,
     /// Every run but `--quick`.
     Whole,
@@ -50,29 +50,29 @@ pub(crate) enum When {
 /// What a step does.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Work {
-    /// Runs a command line, which counts as one. Leading `NAME=VALUE` words are its environment.
+    /// Runs a command, which counts as one check. Leading `NAME=VALUE` words set its environment.
     Check(&'static [&'static str]),
     /// Runs a command line and counts the tests in libtest's summaries.
     Tests(&'static [&'static str]),
-    /// Runs a program of `tests/src/bin/` as the step `build` left it, which counts as one. `cargo run` would build it anew:
-    /// for one package alone, cargo chooses other features of what all stand on.
+    /// Runs a program from `tests/src/bin/` as built by the `build` step; counts as one check. `cargo run` would rebuild it, because cargo
+    /// selects different dependency features for a single package.
     Proof(&'static [&'static str]),
-    /// On a server, installs the programs that tests ask of the host; counts as one.
+    /// On a CI server, installs the host programs that tests need; counts as one check.
     Host,
-    /// Holds the tree against the house rules, each of which counts.
+    /// Checks the tree against the house rules; each rule counts as one check.
     Rules,
-    /// Runs the commands of README and docs, each of which counts, with the `ringmain` that the step `build` left.
+    /// Runs the commands in the README and docs with the `ringmain` from the `build` step; each counts as one check.
     Readme,
-    /// Runs them, and those that take long, benchmarks above all, with the `ringmain` that users build.
+    /// Runs those commands and the slow ones, mainly benchmarks, with the release build of `ringmain`.
     Benchmarks,
 }
 
-/// All steps in the order in which they begin. Steps that compute stand beside steps that wait for disks and clients.
+/// All steps in starting order. CPU-bound steps are placed next to steps that wait for disks and clients.
 pub(crate) const STEPS: &[Step] = &[
     check("format", When::Always, 60, &["cargo", "fmt", "--all", "--check"]),
     step("rules", When::Always, 60, Work::Rules),
     step("host", When::Whole, 300, Work::Host),
-    // A whole run lints while it builds.
+    // Other runs lint as part of the build.
     check(
         "clippy",
         When::Quick,
@@ -97,21 +97,21 @@ pub(crate) const STEPS: &[Step] = &[
         ],
     ),
     check("build", When::Whole, 2400, BUILD),
-    // What the workspace's other members ask of shared dependencies must not be needed by who builds the broker alone.
+    // The broker must build alone, without the dependency features that other workspace members enable.
     check("alone", When::Full, 600, &["cargo", "check", "--package", "ringmain"]),
-    // Clippy holds every run to the library of that version; the language and the dependencies only show here.
+    // Clippy checks standard library use against that version in every run; only this step covers the language and dependencies.
     check("oldest-rust", When::Full, 900, &["ci/oldest-rust"]),
     // Licenses, advisories and sources of the dependencies. Installs cargo-deny if it is missing.
     check("deny", When::Full, 900, &["ci/deny"]),
-    // What others write to the disk could hide a sync that is missing.
+    // Runs alone: disk writes by other steps could hide a missing sync.
     proof("synced", 300, &["synced"]),
     tests("tests", When::Whole, 1800, TESTS).in_company(),
-    // It reads every dependency once more, which takes a sixth of a whole run: there, only what users of the client read is built.
+    // Documenting everything rechecks every dependency and takes a sixth of a default run, so that run only builds the client's docs.
     check("docs", When::Quick, 600, ALL_DOCS),
     check("client-docs", When::Whole, 600, CLIENT_DOCS).in_company(),
     check("all-docs", When::Full, 600, ALL_DOCS).in_company(),
     proof("siege", 300, SIEGE).in_company(),
-    // It mostly waits, so those that only compute stand behind it. The first time, clients are installed.
+    // This step mostly waits, so CPU-bound steps follow it. Its first run installs the clients.
     proof("interop", 900, INTEROP).in_company(),
     proof("sim", 900, SIM).politely(),
     proof("sim-cluster", 900, SIM_CLUSTER).politely(),
@@ -167,9 +167,9 @@ pub(crate) const STEPS: &[Step] = &[
     Step { when: When::Full, ..proof("rebalances", 120, &["siege", "rebalances", "--strict"]) },
     Step { when: When::Full, ..proof("crowds", 300, &["siege", "crowds", "--strict"]) },
     Step { when: When::Full, ..proof("scrapes", 180, &["siege", "scrapes", "--strict"]) },
-    // Its broker listens where every other command expects one, or nobody.
+    // Runs alone: its broker listens on the default address, where other commands expect their own broker or none.
     Step { needs: Some("build"), ..step("readme", When::Whole, 120, Work::Readme) },
-    // Only where there is a browser.
+    // Requires a browser.
     tests(
         "console",
         When::Full,
@@ -197,12 +197,12 @@ pub(crate) const STEPS: &[Step] = &[
     Step { when: When::Full, ..proof("sim-mutations", 14_400, SIM_MUTATIONS) },
 ];
 
-/// All that tests and proofs run, with the debug assertions and overflow checks that a release build leaves out. The compiler
-/// lints as well.
+/// Builds everything that tests and test programs run, with the debug assertions and overflow checks that a release build omits. The build
+/// also lints.
 const BUILD: &[&str] =
     &[LINTING, DENYING, "cargo", "build", "--workspace", "--bins", "--tests", "--examples"];
 
-/// With the same compiler, or all would be built anew.
+/// Uses the same compiler wrapper as the build, or everything would be rebuilt.
 const TESTS: &[&str] = &[LINTING, DENYING, "cargo", "test", "--workspace", "--no-fail-fast"];
 
 const ALL_DOCS: &[&str] = &[DOCS_DENYING, "cargo", "doc", "--workspace", "--no-deps"];
@@ -211,18 +211,18 @@ const CLIENT_DOCS: &[&str] =
 const DOCS_DENYING: &str = "RUSTDOCFLAGS=-D warnings";
 
 const LINTING: &str = "RUSTC_WORKSPACE_WRAPPER=ci/compile";
-/// How `cargo clippy` hands over `-D warnings`.
+/// How `cargo clippy` passes `-D warnings`.
 const DENYING: &str = "CLIPPY_ARGS=-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__";
 
-/// With the 2,000 seeds of `cargo sim --seeds 2000` every counter of what one can run into has to be above zero, too. One job,
-/// because others run beside it, some of them where nobody else wants the processor.
+/// With `cargo sim --seeds 2000`, every coverage counter must also be nonzero. This uses one job because other steps run concurrently, some
+/// of which need an otherwise idle CPU.
 const SIM: &[&str] = &["sim", "--seeds", "300", "--jobs", "1"];
 const SIM_NODES: &[&str] = &["sim", "--seeds", "2000", "--jobs", "2"];
 
-/// The same seed twice gives the same trace.
+/// Checks that running a seed twice gives the same trace.
 const SIM_REPLAYS: &[&str] = &["sim", "--check-determinism", "20"];
 
-/// Whole clusters, each with faults of its own.
+/// Simulates whole clusters, each with its own faults.
 const SIM_CLUSTER: &[&str] = &["sim", "cluster", "--seeds", "0..60", "--jobs", "1"];
 const SIM_GROWTHS: &[&str] = &["sim", "cluster", "--growth", "--seeds", "0..5000", "--jobs", "2"];
 const SIM_IDENTITY: &[&str] = &["sim", "cluster", "--identity", "--seeds", "0..500", "--jobs", "2"];
@@ -234,13 +234,13 @@ const SIM_RECOVERIES: &[&str] =
 /// Every bug that the simulator has to find; each is a build of its own.
 const SIM_MUTATIONS: &[&str] = &["sim", "--mutations", "--jobs", "2"];
 
-/// A thousand bits are `cargo rot`.
+/// `cargo rot` flips 1,000 bits.
 const ROT: &[&str] = &["rot", "--flips", "200", "--brokers", "8"];
 
-/// The leader of three nodes is killed a few times; the goals are measured where nothing else runs.
+/// Kills the leader of three nodes a few times. The performance goals are measured on an otherwise idle machine.
 const FAILOVER: &[&str] = &["failover", "--times", "3", "--rate", "1000"];
 
-/// One build only: an upgrade from another one is `cargo failover --upgrade OLD`.
+/// Uses a single build; `cargo failover --upgrade OLD` upgrades from another one.
 const FAILOVER_RESTART: &[&str] = &["failover", "--upgrade", "--rate", "1000"];
 const RESTART_STRICT: &[&str] = &["failover", "--upgrade", "--rate", "1000", "--strict"];
 
@@ -248,41 +248,41 @@ const FAILOVER_KILLED: &[&str] = &["failover", "--times", "50", "--strict"];
 const FAILOVER_STOPPED: &[&str] = &["failover", "--times", "20", "--loss", "stopped", "--strict"];
 const FAILOVER_CUT: &[&str] = &["failover", "--times", "20", "--loss", "cut", "--strict"];
 
-/// 10,000 are `cargo failover --partitions 10000`.
+/// `cargo failover --partitions 10000` runs the full size.
 const CLUSTER_MANY: &[&str] = &["failover", "--partitions", "2000", "--strict"];
 
-/// Ten minutes in which processes, networks and disks go wrong.
+/// Ten minutes of process, network and disk faults.
 const CHAOS: &[&str] = &["failover", "--chaos", "600", "--rate", "2000", "--strict"];
 
-/// Ten minutes in which nothing does, on busy cores.
+/// Ten minutes without faults, on busy cores.
 const STEADY: &[&str] = &["failover", "--steady", "600", "--rate", "2000", "--strict"];
 
-/// Ten times; a hundred times is `cargo crash --kills 100 --torn --churn`.
+/// Ten kills; `cargo crash --kills 100 --torn --churn` runs a hundred.
 const KILL_9: &[&str] = &["crash", "--kills=10", "--torn", "--churn"];
 
 const KILL_9_PROXY: &[&str] = &["crash", "--kills=10", "--proxy"];
 
-/// A few of the times; 20 and 10 are `cargo fulldisk`.
+/// A shortened run; `cargo fulldisk` runs 20 rounds and 10 failures.
 const FULLDISK: &[&str] = &["fulldisk", "--rounds", "2", "--failures", "1"];
 
-/// Hostile and stalled clients: promises are asserted, times only printed.
+/// Hostile and stalled clients. Guarantees are asserted; timings are only printed.
 const SIEGE: &[&str] = &["siege", "brief"];
 
-/// 1 GiB through 32 MiB of memory a shard; 8 GiB through 256 MiB is `cargo siege bulk`.
+/// 1 GiB through 32 MiB of memory per shard; `cargo siege bulk` runs 8 GiB through 256 MiB.
 const BULK: &[&str] =
     &["siege", "bulk", "--mebibytes", "1024", "--memory-mebibytes", "32", "--log-mebibytes", "128"];
 
-/// 10,000 are `cargo siege partitions`, and `--strict` holds them to the letter of their goals.
+/// `cargo siege partitions` runs 10,000, and `--strict` enforces the goals exactly.
 const PARTITIONS: &[&str] = &["siege", "partitions", "--partitions", "2000"];
 const PARTITIONS_STRICT: &[&str] = &["siege", "partitions", "--partitions", "2000", "--strict"];
 
-/// A quarter of what `cargo siege` does by itself, or less.
+/// At most a quarter of the `cargo siege` defaults.
 const COLD: &[&str] = &["siege", "cold", "--mebibytes", "512", "--strict"];
 const REPLAY: &[&str] = &["siege", "replay", "--mebibytes", "256", "--strict"];
 const SETTLING: &[&str] = &["siege", "settling", "--seconds", "5", "--strict"];
 
-/// Three Kafka clients of different origin, each with the others. All of them and all trials are `cargo interop`. From its restart on,
-/// the broker runs as in a container.
+/// Three independent Kafka clients, each paired with the others. `cargo interop` runs all clients and trials. From the restart onwards, the
+/// broker runs as in a container.
 const INTEROP: &[&str] = &[
     "interop",
     "exchange",
@@ -298,16 +298,16 @@ const INTEROP: &[&str] = &[
     "1",
 ];
 
-/// With all clients of different origin: each has a login of its own.
+/// Uses all independent clients, because each has its own authentication code.
 const INTEROP_LOGINS: &[&str] =
     &["interop", "logins", "--clients", "java,franz-go,librdkafka,kafka-python,kafkajs"];
 
-/// Groups of one client each, groups that the broker assigns, Java's tools beside a Kafka, what that says of permissions, and frameworks
-/// that stand on Kafka's client.
+/// Single-client groups, broker-assigned groups, Java's tools and ACL behaviour compared with Kafka, and frameworks built on Kafka's
+/// client.
 const INTEROP_REST: &[&str] =
     &["interop", "cooperation", "consumer-protocol", "tools", "permissions", "quotas", "connect", "streams"];
 
-/// Copiers of four clients, and Kafka Streams, while they and the nodes are killed.
+/// Copy jobs in four clients, and Kafka Streams, while they and the nodes are killed.
 const INTEROP_TRANSACTIONS: &[&str] =
     &["interop", "transactions", "--clients", "java,franz-go,librdkafka,kafka-python"];
 
@@ -319,7 +319,7 @@ pub(crate) fn find(name: &str) -> Option<&'static Step> {
     STEPS.iter().find(|step| step.name == name)
 }
 
-/// The steps that these arguments ask for, in order; `--only` brings along what the step needs.
+/// Returns the steps selected by `arguments`, in order. `--only` also includes the step's prerequisite.
 pub(crate) fn plan(arguments: &Arguments) -> Vec<&'static Step> {
     let included = |step: &&Step| match arguments.only {
         Some(only) => step.name == only || find(only).is_some_and(|chosen| chosen.needs == Some(step.name)),
@@ -333,7 +333,7 @@ pub(crate) fn plan(arguments: &Arguments) -> Vec<&'static Step> {
     STEPS.iter().filter(included).collect()
 }
 
-/// The same steps as groups that run one after the other; those of a group suit each other.
+/// Splits the plan into groups that run sequentially. The steps within a group may run concurrently.
 pub(crate) fn groups<'plan>(plan: &'plan [&'static Step]) -> impl Iterator<Item = &'plan [&'static Step]> {
     plan.chunk_by(|one, next| {
         one.company != Company::Alone && next.company != Company::Alone && next.needs != Some(one.name)
@@ -373,12 +373,12 @@ const fn proof(name: &'static str, budget_seconds: u64, line: &'static [&'static
 }
 
 impl Step {
-    /// The same step, with others beside it.
+    /// Allows this step to run concurrently with others.
     const fn in_company(self) -> Self {
         Self { company: Company::Welcome, ..self }
     }
 
-    /// The same step, which gives way to those beside it.
+    /// Allows this step to run concurrently with others, at low priority.
     const fn politely(self) -> Self {
         Self { company: Company::Polite, ..self }
     }
@@ -444,7 +444,7 @@ mod tests {
             let (program, rest) = command.split_once(' ').unwrap_or((command, ""));
             let program = if program == "fuzzing" { "fuzz" } else { program };
             let what = match rest.split(' ').next() {
-                // Small versions of both are one step.
+                // One step runs small versions of both.
                 Some("frames" | "stalled") => "brief",
                 what => what.unwrap_or_default(),
             };

@@ -1,4 +1,4 @@
-//! Where the workspace lies and where its products go.
+//! Locates the workspace and its build output.
 
 use core::fmt;
 use std::fs;
@@ -11,9 +11,9 @@ use std::process::Command;
 pub(crate) struct Workspace {
     /// The folder of the root `Cargo.toml`.
     pub(crate) root: PathBuf,
-    /// Cargo's target folder, wherever the environment put it.
+    /// Cargo's target folder, as configured by the environment.
     pub(crate) target: PathBuf,
-    /// Our own folder below it: logs of the steps and the README's sandbox.
+    /// This tool's folder inside the target folder, for step logs and the README sandbox.
     pub(crate) scratch: PathBuf,
 }
 
@@ -22,16 +22,16 @@ pub(crate) struct Workspace {
 pub(crate) enum WorkspaceError {
     /// `cargo metadata` could not be started.
     Start(io::Error),
-    /// `cargo metadata` failed and said this.
+    /// `cargo metadata` failed with this message.
     Cargo(String),
-    /// `cargo metadata` printed something that lacks this field.
+    /// The output of `cargo metadata` lacks this field.
     Field(&'static str),
     /// The scratch folder could not be made.
     Scratch(PathBuf, io::Error),
 }
 
 impl Workspace {
-    /// Asks cargo, from the current folder upwards.
+    /// Locates the workspace by running `cargo metadata` in the current folder.
     pub(crate) fn locate() -> Result<Self, WorkspaceError> {
         let output = Command::new("cargo")
             .args(["metadata", "--no-deps", "--format-version", "1"])
@@ -46,18 +46,18 @@ impl Workspace {
         Ok(Self { root, target, scratch })
     }
 
-    /// The folder with the programs that the tests' build makes.
+    /// Returns the folder with the binaries of the test build.
     pub(crate) fn built(&self) -> PathBuf {
         self.target.join("debug")
     }
 
-    /// The folder with the `ringmain` binary that users build.
+    /// Returns the folder with the release build of `ringmain`.
     pub(crate) fn release(&self) -> PathBuf {
         self.target.join("release")
     }
 }
 
-/// Root and target folder out of `cargo metadata`.
+/// Extracts the root and target folders from the output of `cargo metadata`.
 fn folders(metadata: &[u8]) -> Result<(PathBuf, PathBuf), WorkspaceError> {
     let metadata: serde_json::Value =
         serde_json::from_slice(metadata).map_err(|_| WorkspaceError::Field("a JSON document"))?;

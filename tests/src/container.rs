@@ -1,4 +1,4 @@
-//! What a container takes from a program: Docker's default filter refuses io_uring.
+//! Simulates a container's restrictions: Docker's default seccomp filter blocks io_uring.
 
 use std::io;
 use std::process::Command;
@@ -6,20 +6,20 @@ use std::process::Command;
 use rustix::io::Errno;
 use seccompiler::{BpfProgram, SeccompAction, SeccompFilter, TargetArch, apply_filter};
 
-/// `io_uring_setup`, `io_uring_enter` and `io_uring_register`, as on every architecture.
+/// The numbers of `io_uring_setup`, `io_uring_enter` and `io_uring_register`, identical on every architecture.
 pub(crate) const IO_URING_CALLS: [i64; 3] = [425, 426, 427];
-/// The variable that tells a program of these proofs to run as in a container.
+/// The environment variable that makes a test program run as if in a container.
 const VARIABLE: &str = "PROOF_IN_CONTAINER";
 
-/// From now on this thread and all that it starts are refused io_uring, as containers do it.
+/// Blocks io_uring for this thread and everything that it starts, as containers do.
 ///
 /// # Errors
-/// When the kernel takes no filter.
+/// Fails if the kernel rejects the filter.
 pub fn enter() -> io::Result<()> {
     refuse_calls(&IO_URING_CALLS, Errno::PERM.raw_os_error().cast_unsigned())
 }
 
-/// From now on this thread and all that it starts are answered with this error when they make one of these calls.
+/// Makes `calls` fail with `errno` for this thread and everything that it starts.
 pub(crate) fn refuse_calls(calls: &[i64], errno: u32) -> io::Result<()> {
     let rules = calls.iter().map(|&call| (call, Vec::new())).collect();
     let (otherwise, refused) = (SeccompAction::Allow, SeccompAction::Errno(errno));
@@ -28,12 +28,12 @@ pub(crate) fn refuse_calls(calls: &[i64], errno: u32) -> io::Result<()> {
     apply_filter(&program).map_err(io::Error::other)
 }
 
-/// Lets a program of these proofs [enter](enter_if_told) a container.
+/// Configures a test program to [enter](enter_if_told) a simulated container.
 pub(crate) fn tell_to_enter(program: &mut Command) {
     program.env(VARIABLE, "1");
 }
 
-/// Enters a container if whoever started this process wants that.
+/// Enters a simulated container if the parent process requested it.
 ///
 /// # Errors
 /// As [`enter`].

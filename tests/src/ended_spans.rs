@@ -1,4 +1,4 @@
-//! OpenTelemetry's SDK, with the spans that it ends kept for a look at them.
+//! An OpenTelemetry SDK tracer that collects finished spans for inspection.
 
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
@@ -15,7 +15,7 @@ impl SpanProcessor for Keep {
     fn on_start(&self, _: &mut Span, _: &Context) {}
 
     fn on_end(&self, span: SpanData) {
-        // Nobody looks at them any more.
+        // Ignore the error if the receiver is gone.
         drop(self.0.send(span));
     }
 
@@ -28,7 +28,7 @@ impl SpanProcessor for Keep {
     }
 }
 
-/// A tracer that samples as the parent does, and every new trace; and its spans as they end.
+/// Returns a tracer that follows the parent's sampling decision and samples every new trace, and a receiver of its finished spans.
 pub fn tracer() -> (SdkTracer, Receiver<SpanData>) {
     let (kept, ended) = channel();
     (SdkTracerProvider::builder().with_span_processor(Keep(kept)).build().tracer("tests"), ended)

@@ -1,4 +1,4 @@
-//! As much of HTTP/1.1 as tests need, on a socket.
+//! A minimal HTTP/1.1 client for tests.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -8,10 +8,10 @@ use std::time::Duration;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use serde_json::Value;
 
-/// What takes longer than this hangs.
+/// A response that takes longer is treated as hung.
 const ANSWER_WITHIN: Duration = Duration::from_secs(20);
 
-/// Somebody to ask.
+/// A client for one HTTP server.
 #[derive(Clone, Debug)]
 pub struct Http {
     address: SocketAddr,
@@ -21,13 +21,13 @@ pub struct Http {
 /// A response to a client.
 #[derive(Debug)]
 pub struct Answer {
-    /// Its status.
+    /// The status code.
     pub status: u16,
     headers: Vec<(String, String)>,
     body: Vec<u8>,
 }
 
-/// What a server says, with TLS or without.
+/// Reads from a server, with or without TLS.
 type Reader = BufReader<Box<dyn Read>>;
 
 /// A stream of events.
@@ -36,34 +36,34 @@ pub struct Events {
 }
 
 impl Http {
-    /// Whoever listens there.
+    /// Creates a client for the server at `address`.
     #[must_use]
     pub const fn at(address: SocketAddr) -> Self {
         Self { address, tls: None }
     }
 
-    /// The same with TLS.
+    /// Makes the client use TLS.
     #[must_use]
     pub fn with_tls(self, config: Arc<ClientConfig>) -> Self {
         Self { tls: Some(config), ..self }
     }
 
-    /// Asks for a path.
+    /// Sends a GET request.
     #[must_use]
     pub fn get(&self, path: &str) -> Answer {
         self.send("GET", path, &[], b"")
     }
 
-    /// Sends JSON to a path.
+    /// Sends a POST request with a JSON body.
     #[must_use]
     pub fn post(&self, path: &str, body: &Value) -> Answer {
         self.send("POST", path, &[("content-type", "application/json")], body.to_string().as_bytes())
     }
 
-    /// Sends a request with those headers and that body.
+    /// Sends a request with the given headers and body.
     ///
     /// # Panics
-    /// When there is no whole answer in time.
+    /// Panics if no complete response arrives in time.
     #[must_use]
     pub fn send(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
         let mut reader = self.begin(method, path, headers, body);
@@ -74,10 +74,10 @@ impl Http {
         answer
     }
 
-    /// Asks for events.
+    /// Opens an event stream.
     ///
     /// # Panics
-    /// When there are none to be had.
+    /// Panics if the stream cannot be opened.
     #[must_use]
     pub fn follow(&self, path: &str, headers: &[(&str, &str)]) -> Events {
         let headers = [headers, &[("accept", "text/event-stream")]].concat();
@@ -134,25 +134,25 @@ impl Answer {
         Self { status: status.unwrap_or_else(|| panic!("no status in {first:?}")), headers, body: Vec::new() }
     }
 
-    /// The value of a header, named in lower case.
+    /// Returns the value of a header. `name` must be lower case.
     #[must_use]
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(found, _)| found == name).map(|(_, value)| value.as_str())
     }
 
-    /// Its body.
+    /// Returns the body as text.
     ///
     /// # Panics
-    /// When that is no text.
+    /// Panics if the body is not text.
     #[must_use]
     pub fn text(&self) -> &str {
         std::str::from_utf8(&self.body).expect("text")
     }
 
-    /// Its body.
+    /// Returns the body as JSON.
     ///
     /// # Panics
-    /// When that is no JSON.
+    /// Panics if the body is not JSON.
     #[must_use]
     pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {self:?}"))
@@ -160,10 +160,10 @@ impl Answer {
 }
 
 impl Events {
-    /// The next line that says something; those that count bytes, as chunked bodies have them, do not.
+    /// Returns the next line with content, skipping the size lines of a chunked body.
     ///
     /// # Panics
-    /// When there is none in time.
+    /// Panics if none arrives in time.
     pub fn next_line(&mut self) -> String {
         loop {
             let mut line = String::new();
@@ -175,20 +175,20 @@ impl Events {
         }
     }
 
-    /// All that comes before the stream ends.
+    /// Reads everything up to the end of the stream.
     ///
     /// # Panics
-    /// When it does not end in time.
+    /// Panics if the stream does not end in time.
     pub fn rest(&mut self) -> String {
         let mut rest = String::new();
         self.reader.read_to_string(&mut rest).expect("an end in time");
         rest
     }
 
-    /// The next event: its id, which may be empty, and its data.
+    /// Returns the next event's ID, which may be empty, and its data.
     ///
     /// # Panics
-    /// When there is none in time.
+    /// Panics if none arrives in time.
     pub fn next_event(&mut self) -> (String, Value) {
         let mut id = String::new();
         loop {

@@ -1,6 +1,6 @@
-//! Proofs that need the whole broker: simulator, kill -9, fuzzing, rotten bits, and what says that a test could not run.
+//! Tests that need the whole broker (simulation, kill -9, fuzzing, bit corruption), and the reporting of skipped tests.
 //!
-//! Must never import: glommio, io_uring; anything of the product but its public interface.
+//! Must never import glommio, io_uring, or anything of the product other than its public interface.
 
 pub mod broker;
 pub mod commands;

@@ -1,14 +1,14 @@
-//! Users for tests that log in.
+//! Creates users for tests that authenticate.
 
 use ringmain::access::scram::{Credentials, ITERATIONS_DEFAULT};
 use ringmain_client::scram::Mechanism;
 use ringmain_client::{Client, ClientConfig, ClientError, Security};
 use ringmain_wire::native::users::{AlterUserRequest, KeptPassword, LoginChange};
 
-/// A user who may do everything with that password, or none any more without one.
+/// Returns a request that creates a superuser with `password`, or removes the user if there is no password.
 ///
 /// # Panics
-/// Never: as many rounds are allowed.
+/// Never: the default iteration count is valid.
 #[must_use]
 pub fn user(name: &str, password: Option<&str>) -> AlterUserRequest {
     let kept = password.map(|password| {
@@ -28,13 +28,13 @@ pub fn user(name: &str, password: Option<&str>) -> AlterUserRequest {
     }
 }
 
-/// Tells a broker what becomes of users.
+/// Sends user changes to a broker.
 ///
 /// # Errors
-/// What it answers.
+/// Returns the broker's error.
 ///
 /// # Panics
-/// Where there can be no runtime.
+/// Panics if no runtime can be created.
 pub fn change(
     native: std::net::SocketAddr,
     security: &Security,

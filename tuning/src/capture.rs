@@ -1,27 +1,27 @@
-//! What is known of a host: the texts of `/proc` and `/sys` that checks look at, and what a few system calls said.
+//! A snapshot of a host: the `/proc` and `/sys` files that checks read, and the results of a few system calls.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// A host as it was at one moment, with the directory whose disk matters. It can be kept as JSON and looked at elsewhere.
+/// A snapshot of a host and its data directory's disk. It can be saved as JSON and examined elsewhere.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Capture {
-    /// The directory that holds a broker's data, or will.
+    /// The broker's current or future data directory.
     pub directory: String,
-    /// Its line of `/proc/self/mountinfo`; empty where it could not be found.
+    /// The directory's line in `/proc/self/mountinfo`; empty if it was not found.
     pub mount: String,
-    /// The disks below its filesystem, by their names in `/sys/block`; none where they cannot be seen.
+    /// The disks underlying its filesystem, by their names in `/sys/block`; empty if they are not visible.
     pub disks: Vec<String>,
     /// Interrupts by name of the disk or network interface that raises them.
     pub interrupts: BTreeMap<String, Vec<u32>>,
-    /// What came of making a ring as the broker does: `ok`, or the name of the error.
+    /// The result of creating an io_uring as the broker does: `ok`, or the name of the error.
     pub ring: String,
-    /// What came of opening a file there for direct IO: `ok`, or the name of the error.
+    /// The result of opening a file in the directory for direct IO: `ok`, or the name of the error.
     pub direct_io: String,
-    /// Bytes that offsets of direct IO have to be multiples of; 0 where the kernel does not say.
+    /// Required alignment of direct IO offsets, in bytes; 0 if the kernel does not report it.
     pub direct_io_alignment: u32,
-    /// Files that could be read, without the space around their text.
+    /// The trimmed contents of the readable files, by path.
     pub files: BTreeMap<String, String>,
 }
 
@@ -36,7 +36,7 @@ impl Capture {
         self.text(path)?.parse().ok()
     }
 
-    /// Path and text of the files between `start` and `end`, such as one for each core.
+    /// Returns the path and text of each file whose path begins with `start` and ends with `end`, such as one per core.
     pub(crate) fn each<'a>(
         &'a self,
         start: &'a str,
@@ -64,7 +64,7 @@ impl Capture {
         self.mount.split(' ').nth(4)
     }
 
-    /// Its mount options, those of the filesystem itself included.
+    /// Returns the mount options, including those of the filesystem.
     pub(crate) fn mount_options(&self) -> impl Iterator<Item = &str> {
         let (mount, filesystem) = self.mount.split_once(" - ").unwrap_or_default();
         let of_mount = mount.split(' ').nth(5).unwrap_or_default();
@@ -73,13 +73,13 @@ impl Capture {
     }
 }
 
-/// What is chosen where a file lists all choices, as in `none [mq-deadline] kyber`; elsewhere all of the text.
+/// Returns the bracketed selection in a list such as `none [mq-deadline] kyber`, or the whole text if there is none.
 pub(crate) fn chosen(text: &str) -> &str {
     let within = text.split_once('[').and_then(|(_, rest)| rest.split_once(']'));
     within.map_or(text.trim(), |(choice, _)| choice)
 }
 
-/// The numbers of a list as the kernel writes it: `0-3,8`.
+/// Parses a list of numbers in the kernel's format, such as `0-3,8`.
 pub(crate) fn numbers(list: &str) -> Vec<u32> {
     let ranges = list.trim().split(',').filter_map(|range| {
         let (first, last) = range.split_once('-').unwrap_or((range, range));

@@ -1,7 +1,7 @@
-//! What on a host costs a broker latency, how that is changed, and how it is put back.
+//! Finds host settings that increase a broker's latency, changes them, and reverts the changes.
 //!
-//! Must never import any other member: it knows hosts, not brokers. Checks are functions over a [`capture::Capture`],
-//! changes are decided over a [`change::Host`]; only `live` reads and writes a real one.
+//! Must never import another workspace member: this crate knows hosts, not brokers. Checks are functions of a [`capture::Capture`], and
+//! changes go through a [`change::Host`]; only `live` accesses a real host.
 
 pub mod capture;
 pub mod change;

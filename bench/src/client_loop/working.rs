@@ -1,41 +1,41 @@
-//! Consumers that take time for their records: each asks for more when it has worked off those that it has.
+//! Simulates per-record processing time: each consumer fetches again only after it has processed the records it holds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// All of a run. Times are nanoseconds since it began.
+/// Processing state of all consumers in a run. Times are nanoseconds since the run began.
 #[derive(Debug)]
 pub(super) struct Working {
     nanoseconds_a_record: u64,
-    /// By consumer.
+    /// When each consumer finishes processing its records.
     done_at: BTreeMap<usize, u64>,
-    /// Connections whose next request waits, by when it leaves.
+    /// Connections whose next request is delayed, ordered by send time.
     waiting: BTreeSet<(u64, usize)>,
 }
 
 impl Working {
-    /// Each works off so many records a second.
+    /// Creates the state for consumers that each process `rate` records per second.
     pub(super) fn new(rate: f64) -> Self {
         Self { nanoseconds_a_record: (1e9 / rate) as u64, done_at: BTreeMap::new(), waiting: BTreeSet::new() }
     }
 
-    /// A consumer got a record. Gives when it is done with it.
+    /// Handles a record received by `consumer`. Returns when the consumer finishes processing it.
     pub(super) fn handle_record(&mut self, now: u64, consumer: usize) -> u64 {
         let done_at = self.done_at.entry(consumer).or_default();
         *done_at = now.max(*done_at) + self.nanoseconds_a_record;
         *done_at
     }
 
-    /// A connection asks for more then.
+    /// Delays the next fetch of `connection` until `until`.
     pub(super) fn hold(&mut self, until: u64, connection: usize) {
         self.waiting.insert((until, connection));
     }
 
-    /// When the next connection goes on.
+    /// Returns when the next delayed connection resumes.
     pub(super) fn deadline(&self) -> Option<u64> {
         self.waiting.first().map(|&(at, _)| at)
     }
 
-    /// A connection that goes on by then.
+    /// Removes and returns a connection that is due to resume by `now`.
     pub(super) fn poll_done(&mut self, now: u64) -> Option<usize> {
         self.deadline().filter(|&at| at <= now)?;
         self.waiting.pop_first().map(|(_, connection)| connection)

@@ -1,4 +1,4 @@
-//! Who takes part in a comparison, and whose processes run when.
+//! The targets of a comparison, and suspending and resuming their processes.
 
 use std::time::Duration;
 
@@ -8,22 +8,22 @@ use crate::process::{Halts, listening_at_any};
 use crate::scenario::Scenario;
 use crate::target::{self, Target, TargetError, TargetUrl};
 
-/// How long a broker may take to serve again after its process has stood still; the nodes of a cluster have to find one another.
+/// How long a broker may take to serve again after being suspended; the nodes of a cluster have to reconnect.
 const AWAKE_WITHIN: Duration = Duration::from_secs(60);
 const LOOKED_AT_EVERY: Duration = Duration::from_millis(200);
 
-/// A target and the name that it goes by.
+/// A target and its display name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Contender {
-    /// In tables and charts.
+    /// The name shown in tables and charts.
     pub name: String,
-    /// Where it is.
+    /// The target's URL.
     pub url: String,
-    /// Its processes; empty: whoever listens at its address, where that is on this machine.
+    /// The target's process IDs. If empty, the local processes listening on its address are used.
     pub pids: Vec<u32>,
 }
 
-/// The processes of all contenders. All stand still but those of the one whose turn it is, until this is dropped.
+/// The processes of all contenders. Until this is dropped, all are suspended except those of the contender being measured.
 #[derive(Debug)]
 pub(super) struct Halted {
     pids: Vec<Vec<u32>>,
@@ -31,7 +31,7 @@ pub(super) struct Halted {
 }
 
 impl Halted {
-    /// Finds the processes and stops them.
+    /// Finds the processes and suspends them.
     pub(super) fn find(
         contenders: &[Contender],
         scenario: &Scenario,
@@ -54,12 +54,12 @@ impl Halted {
         Ok(halted)
     }
 
-    /// The processes of the contender at `place`.
+    /// Returns the process IDs of the contender at the given index.
     pub(super) fn pids(&self, place: usize) -> &[u32] {
         &self.pids[place]
     }
 
-    /// Has the processes of one contender run until the answer is dropped.
+    /// Resumes one contender's processes until the returned guard is dropped.
     pub(super) fn run(&self, place: usize) -> Running<'_> {
         self.halts.resume(&self.pids[place]);
         Running { pids: &self.pids[place], halts: &self.halts }
@@ -72,7 +72,7 @@ impl Drop for Halted {
     }
 }
 
-/// Processes that run for a slot.
+/// Guard that keeps a contender's processes running for one slot.
 #[derive(Debug)]
 pub(super) struct Running<'a> {
     pids: &'a [u32],
@@ -81,13 +81,12 @@ pub(super) struct Running<'a> {
 
 impl Drop for Running<'_> {
     fn drop(&mut self) {
-        // A broker that has ended in the meantime shows when its slot begins.
+        // If the broker has exited, that is detected when its next slot begins.
         let _ = self.halts.halt(self.pids);
     }
 }
 
-/// Opens a target whose process has stood still: a broker may first have to hear of itself that it is alive, and refuses
-/// topics until then.
+/// Opens a target that was just resumed. A broker may reject topic creation until it learns that it is considered alive again.
 #[expect(
     clippy::disallowed_methods,
     reason = "asks a broker that stood still again and again until it serves"
@@ -96,14 +95,14 @@ pub(super) fn open_awake(url: &TargetUrl, scenario: &Scenario) -> Result<Box<dyn
     let began = Stopwatch::start();
     loop {
         let mut target = target::open(url.clone(), &scenario.produce_options())?;
-        // Another name for each attempt: a creation that was given up may still come to pass.
+        // Use a new name for each attempt: an abandoned creation may still succeed.
         let name = format!("bench-{}-{}-awake", std::process::id(), crate::clock::unix_milliseconds());
         let created = target.create_topic(&name, 1);
         let deleted = target.delete_topic(&name);
         match created {
             Ok(_) => {
                 deleted?;
-                // Topics are numbered by target, so the run gets one without any.
+                // Topics are numbered per target, so the run gets a fresh target with no topics.
                 return target::open(url.clone(), &scenario.produce_options());
             }
             Err(error) if began.elapsed() > AWAKE_WITHIN => return Err(error),

@@ -1,7 +1,7 @@
-//! Several targets under the same load, in turns: A B A B …, and this host's physical limit among them.
+//! Compares several targets under the same load in alternating slots (A B A B …), along with this host's physical limit.
 //!
-//! Only the target that is measured runs. The processes of the others are stopped (SIGSTOP) for its slot, and go on with
-//! their caches and compiled code as they were.
+//! Only the target being measured runs. The other targets' processes are suspended (SIGSTOP) during its slot, and resume with their caches
+//! and compiled code intact.
 
 mod contender;
 mod sweep;
@@ -19,9 +19,9 @@ pub use contender::Contender;
 use contender::Halted;
 pub use sweep::{SweepOptions, sweep};
 
-/// Above this part of a core, others had so much of the processor that a slot is measured again.
+/// A slot is measured again if more than this fraction of a core was stolen.
 const STOLEN_CORES_MAX: f64 = 0.12;
-/// How often a slot is measured before it counts as it is.
+/// Maximum attempts per slot before its result is accepted regardless.
 const ATTEMPTS_MAX: u32 = 3;
 /// The name of the bare durable echo among the targets.
 const LIMIT_NAME: &str = "bare durable echo";
@@ -29,49 +29,49 @@ const LIMIT_NAME: &str = "bare durable echo";
 /// What to compare.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CompareOptions {
-    /// What is to be done in each slot.
+    /// The scenario to run in each slot.
     pub scenario: Scenario,
-    /// Who is measured.
+    /// The targets to measure.
     pub contenders: Vec<Contender>,
-    /// How often each of them.
+    /// How many times each target is measured.
     pub rounds: u32,
-    /// Each of them is warmed before the first round, until two runs in a row agree; so many runs at most, 0 for none.
+    /// Maximum warm-up runs per target before the first round; 0 for none. Warm-up ends when two consecutive runs agree.
     pub warm_up_runs_max: u32,
-    /// The bare durable echo, on the disk that the targets use and with as many copies; `None` to leave it out.
+    /// The bare durable echo, on the targets' disk and with the same replication factor; `None` to omit it.
     pub limit: Option<LimitOptions>,
     /// A directory on the disk that the targets use.
     pub directory: PathBuf,
-    /// Without consumers, read everything back at the end of each slot and look for what was acknowledged.
+    /// If there are no consumers, read everything back after each slot and check that all acknowledged records are present.
     pub verify: bool,
-    /// What to type to repeat it.
+    /// The command line that repeats the comparison.
     pub command: String,
 }
 
-/// Where a comparison is.
+/// Progress of a comparison, reported at the start of each slot.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SlotBegins {
-    /// Who is measured.
+    /// The target being measured.
     pub target: String,
-    /// From 1; 0 while it is only warmed.
+    /// The round, starting at 1; 0 during warm-up.
     pub round: u32,
-    /// How many there are.
+    /// Total number of rounds.
     pub rounds: u32,
-    /// From 1; above it where too much processor time was stolen, or for each further run that only warms.
+    /// The attempt, starting at 1. Increases when too much CPU time was stolen, and with each further warm-up run.
     pub attempt: u32,
 }
 
-/// Who hears of a comparison while it goes on.
+/// Receives progress updates during a comparison.
 pub trait Audience {
-    /// A slot begins.
+    /// Called when a slot begins.
     fn slot(&mut self, slot: SlotBegins);
-    /// Once a second within a slot.
+    /// Called once per second during a slot.
     fn pulse(&mut self, pulse: Pulse);
 }
 
-/// Measures every target in every round. Told to stop, or if one fails, the result is of the slots that were finished.
+/// Measures every target in every round. If a stop is requested or a target fails, the result covers the completed slots.
 ///
 /// # Errors
-/// As [`measure`], if no slot was finished; options that make no sense, and processes that cannot be stopped.
+/// As [`measure`], if no slot was completed. Also fails on invalid options or if a process cannot be suspended.
 pub fn compare(
     options: &CompareOptions,
     stop: &Stop,
@@ -119,7 +119,7 @@ pub fn compare(
     Ok(Comparison { failure, ..comparison })
 }
 
-/// Measures until an attempt counts; `None` when told to stop.
+/// Measures a slot until an attempt is accepted. Returns `None` if a stop was requested.
 fn measure_slot(
     options: &CompareOptions,
     turn: &Turn<'_>,
@@ -146,7 +146,7 @@ fn measure_slot(
     }
 }
 
-/// Whether a slot need not be measured again. Proof of a loss is one, however busy the machine was.
+/// Returns whether the attempt is accepted. Evidence of data loss is valid however busy the machine was.
 fn counts(run: &Run) -> bool {
     run.stolen_cores <= STOLEN_CORES_MAX || has_lost(run)
 }
@@ -155,7 +155,7 @@ fn has_lost(run: &Run) -> bool {
     run.integrity.as_ref().is_some_and(|integrity| !integrity.holds())
 }
 
-/// The attempt from which less was stolen, unless the latest one has proof of a loss.
+/// Returns the attempt with less stolen CPU time, unless the latest one shows data loss.
 fn better(before: Option<Run>, latest: Run) -> Run {
     match before {
         Some(before) if before.stolen_cores < latest.stolen_cores && !has_lost(&latest) => before,
@@ -163,10 +163,10 @@ fn better(before: Option<Run>, latest: Run) -> Run {
     }
 }
 
-/// Whose slot it is.
+/// The target measured in a slot.
 enum Turn<'a> {
     Limit(&'a LimitOptions),
-    /// With its place among them.
+    /// A contender and its index.
     Contender(usize, &'a Contender),
 }
 
@@ -218,21 +218,21 @@ fn measure_once(
     }
 }
 
-/// Each slot begins with nothing left to write from the one before.
+/// Syncs the filesystems so that a slot starts with no pending writes from the previous one.
 fn begin_slot() {
     rustix::fs::sync();
 }
 
-/// What of a scenario the echo can do: it has no partitions and nobody to read.
+/// Reduces a scenario to what the echo supports: it has no partitions and no consumers.
 fn echoed(scenario: &Scenario) -> Scenario {
     Scenario { consumers: 0, fan_out: 1, catch_up_readers: 0, idle_connections: 0, ..scenario.clone() }
 }
 
 impl CompareOptions {
-    /// Whether the bare durable echo can take the scenario's requests; if not, why.
+    /// Checks that the bare durable echo can handle the scenario's requests.
     ///
     /// # Errors
-    /// Names what does not fit.
+    /// Returns an error that names the unsupported value.
     pub fn check_limit(&self) -> Result<(), LimitError> {
         self.limit.as_ref().map_or(Ok(()), |limit| EchoTarget::check(limit, &self.scenario))
     }

@@ -1,4 +1,4 @@
-//! The same comparison along one key of the scenario: how cost grows.
+//! Repeats a comparison for several values of one scenario key, to show how cost scales.
 
 use super::{Audience, CompareOptions, SlotBegins, compare};
 use crate::client_loop::{Pulse, Stop};
@@ -9,7 +9,7 @@ use crate::scenario::ScenarioError;
 /// What to vary.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SweepOptions {
-    /// What is done at each point; the key's own value in its scenario does not matter.
+    /// The comparison to run at each point. Its scenario's value for the swept key is ignored.
     pub compare: CompareOptions,
     /// The key of the scenario, such as `partitions`.
     pub parameter: String,
@@ -17,10 +17,10 @@ pub struct SweepOptions {
     pub values: Vec<f64>,
 }
 
-/// Compares at every value. Told to stop, or if a target fails, the result is of the slots that were finished.
+/// Runs the comparison at every value. If a stop is requested or a target fails, the result covers the completed slots.
 ///
 /// # Errors
-/// As [`compare`], if no slot was finished; a key or value that makes no sense is refused before anything is measured.
+/// As [`compare`], if no slot was completed. An invalid key or value is rejected before anything is measured.
 pub fn sweep(
     options: &SweepOptions,
     stop: &Stop,
@@ -58,7 +58,7 @@ pub fn sweep(
 }
 
 impl SweepOptions {
-    /// What is compared at each value.
+    /// Returns the comparison options for each value.
     fn steps(&self) -> Result<Vec<CompareOptions>, MeasureError> {
         if self.values.is_empty() {
             return Err(ScenarioError::Value { key: "values", wanted: "at least one" }.into());
@@ -70,13 +70,13 @@ impl SweepOptions {
             Ok(step)
         };
         let mut steps = self.values.iter().map(step).collect::<Result<Vec<_>, MeasureError>>()?;
-        // Who is warm stays so.
+        // Targets stay warm after the first step.
         steps.iter_mut().skip(1).for_each(|step| step.warm_up_runs_max = 0);
         Ok(steps)
     }
 }
 
-/// Tells at which value a slot begins.
+/// Adds the current parameter value to each slot notification.
 struct At<'a> {
     audience: &'a mut dyn Audience,
     place: &'a str,

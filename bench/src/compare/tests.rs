@@ -1,4 +1,4 @@
-//! Turns, and processes that stand still meanwhile.
+//! Tests of slot order and of suspending the targets that are not being measured.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpListener};
@@ -39,7 +39,7 @@ fn options(contenders: Vec<Contender>) -> CompareOptions {
     }
 }
 
-/// A process that does nothing, and ends with the test.
+/// An idle process that is killed when the test ends.
 struct Sleeper(Child);
 
 impl Sleeper {
@@ -47,7 +47,7 @@ impl Sleeper {
         Self(Command::new("sleep").arg("600").spawn().unwrap())
     }
 
-    /// Whether it comes to stand still, or to run: the kernel takes a moment to tell it.
+    /// Returns whether the process reaches the given state (stopped or running). Signal delivery takes a moment.
     fn comes_to(&self, stand_still: bool) -> bool {
         let stands_still = || {
             let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.0.id())).unwrap();
@@ -63,7 +63,7 @@ impl Sleeper {
 
 impl Drop for Sleeper {
     fn drop(&mut self) {
-        // Both fail only if it has ended.
+        // Both calls fail only if the process has already exited.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -77,7 +77,7 @@ fn targets_take_turns_and_only_the_one_that_is_measured_runs() {
     }
     impl Audience for Watching<'_> {
         fn slot(&mut self, _slot: SlotBegins) {
-            // Between two slots nobody runs.
+            // No target runs between slots.
             self.seen.push(self.sleepers.each_ref().map(|sleeper| sleeper.comes_to(true)));
         }
         fn pulse(&mut self, _pulse: Pulse) {}
@@ -133,7 +133,7 @@ fn a_processs_turn_wakes_it_and_ends_with_the_slot() {
     drop(running);
     assert!(sleepers.iter().all(|sleeper| sleeper.comes_to(true)));
 
-    // The process ends at once, in the middle of a slot.
+    // The benchmark process exits immediately, in the middle of a slot.
     let running = halted.run(0);
     stop.abandon();
     drop(running);
@@ -150,7 +150,7 @@ fn proof_of_a_loss_is_not_measured_away() {
         ..kept.clone()
     };
     assert!(counts(&run(0.5, 1)) && counts(&run(0.1, 0)) && !counts(&run(0.5, 0)));
-    // Otherwise the attempt counts that was disturbed least.
+    // Otherwise the least disturbed attempt is used.
     assert_eq!(better(Some(run(0.3, 0)), run(0.5, 0)).stolen_cores, 0.3);
     assert_eq!(better(Some(run(0.5, 0)), run(0.3, 0)).stolen_cores, 0.3);
     assert_eq!(better(Some(run(0.3, 0)), run(0.5, 1)).stolen_cores, 0.5);
@@ -175,7 +175,7 @@ fn each_target_is_warmed_before_the_first_round_and_its_runs_say_so() {
     let comparison = compare(&options, &Stop::default(), &mut heard).unwrap();
     let warming = heard.0.iter().take_while(|slot| *slot == "0 a").count();
     assert!((2..=3).contains(&warming), "{:?}", heard.0);
-    // One that something else on the machine disturbs is repeated.
+    // A slot disturbed by other load on the machine is repeated.
     let mut rounds = heard.0.split_off(warming);
     rounds.dedup();
     assert_eq!(rounds, ["1 a", "2 a"]);
@@ -183,7 +183,7 @@ fn each_target_is_warmed_before_the_first_round_and_its_runs_say_so() {
     assert!(comparison.slots.len() == 2 && comparison.slots.iter().all(says_so));
 }
 
-/// Somebody who answers once, as Redis does, and is gone.
+/// Starts a server that responds once, as Redis would, and then exits.
 fn answers_once() -> String {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let address = listener.local_addr().unwrap();
@@ -210,7 +210,7 @@ fn what_was_measured_outlasts_a_target_that_fails() {
     let failure = comparison.failure.as_ref().unwrap();
     assert!(failure.starts_with("b, round 1: no broker at 127.0.0.1:"), "{failure}");
     assert!(comparison.render_text().ends_with(&format!("ended early: {failure}\n")));
-    // With nothing to tell there is only the error.
+    // If no slot was completed, only the error is returned.
     let failed = compare(&options(answers_once()), &Stop::default(), &mut heard);
     assert!(matches!(failed, Err(MeasureError::Target(_))), "{failed:?}");
 
@@ -228,14 +228,14 @@ fn a_sweep_compares_at_every_value() {
     let mut options = SweepOptions { compare, parameter: "partitions".to_owned(), values: vec![1.0, 3.0] };
     let mut heard = Heard(Vec::new());
     let swept = sweep(&options, &Stop::default(), &mut heard).unwrap();
-    // A slot is measured again where others took the processors.
+    // A slot is measured again if CPU time was stolen.
     heard.0.dedup();
     assert_eq!(heard.0, ["1 partitions = 1, null", "1 partitions = 3, null"]);
     let found: Vec<(f64, &serde_json::Value)> =
         swept.points.iter().map(|point| (point.value, &point.slots[0].run.scenario["partitions"])).collect();
     assert_eq!(found, [(1.0, &1.into()), (3.0, &3.into())]);
 
-    // The last value makes no sense: nothing is measured for the others.
+    // The last value is invalid, so none of the values is measured.
     options.values = vec![1.0, 0.0];
     assert!(sweep(&options, &Stop::default(), &mut heard).is_err());
     assert_eq!(heard.0.len(), 2);

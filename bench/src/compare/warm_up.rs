@@ -1,18 +1,18 @@
-//! What each target does before the first round, until it is as fast as it gets: a broker on a JVM compiles what it runs often,
-//! and did a quarter as much in its first run as in its fifth.
+//! Warms up each target before the first round, until its speed is stable. A JVM broker compiles its hot code at run time: one achieved a
+//! quarter of its fifth run's throughput in its first run.
 
 use super::{Audience, CompareOptions, Halted, SlotBegins, Turn, measure_once};
 use crate::client_loop::Stop;
 use crate::result::{Figure, Run};
 use crate::scenario::Scenario;
 
-/// A run that only warms takes no longer.
+/// Maximum duration of a warm-up run.
 const SECONDS_MAX: f64 = 5.0;
-/// Two runs agree where their figures are apart by this part at most.
+/// Two runs agree if their figures differ by at most this fraction.
 const APART_MAX: f64 = 0.1;
 
-/// Has each contender do the scenario until two runs in a row agree; gives what a reader should know of that, by place. One that
-/// fails shows that in its own slot.
+/// Runs the scenario on each contender until two consecutive runs agree, and returns a note for the report per contender. A contender that
+/// fails here reports the failure in its own slot.
 pub(super) fn warm_up(
     options: &CompareOptions,
     halted: &Halted,
@@ -49,7 +49,7 @@ pub(super) fn warm_up(
     options.contenders.iter().enumerate().map(warm).collect()
 }
 
-/// Whether the second run was no other than the first, in how much it did and how fast.
+/// Returns whether two runs have about the same throughput and latency.
 fn agree(first: &Run, second: &Run) -> bool {
     [Figure::RecordsPerSecond, Figure::AckP50Us].into_iter().all(|figure| {
         let both = figure.of(first).zip(figure.of(second));

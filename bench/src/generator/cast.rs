@@ -1,4 +1,4 @@
-//! Who takes part in a run: connections, and which partitions each of them writes or reads.
+//! Opens the connections of a run and assigns the partitions that each one writes or reads.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -10,14 +10,14 @@ use crate::scenario::{Keys, Scenario};
 use crate::target::{Link, Partition, Producer, Target, TargetError};
 use crate::traffic::Route;
 
-/// How long everything may take to be read back after the last record.
+/// Time allowed for reading everything back after the last record.
 pub(super) const READ_BACK_MAX: Duration = Duration::from_secs(8);
 
 /// A partition and the address of its owner.
 type Place = (Partition, SocketAddr);
 
-/// Connects everybody. `owners` holds the address of each partition's owner, by topic. The routes are those of the
-/// producers.
+/// Connects all producers and consumers, and returns them with the producers' routes. `owners` holds the address of each partition's owner,
+/// by topic.
 pub(super) fn assemble(
     target: &mut dyn Target,
     scenario: &Scenario,
@@ -53,7 +53,7 @@ fn places(topic: u32, owners: &[SocketAddr]) -> impl Iterator<Item = Place> {
     owners.iter().zip(0..).map(move |(&owner, index)| (Partition { topic, index }, owner))
 }
 
-/// A key may lead to any partition. Without keys, partitions are dealt out: one to each producer where there are enough.
+/// Returns a producer's partitions. With keys, that is all of them; without, they are assigned round-robin, at least one per producer.
 fn places_of_producer(scenario: &Scenario, places: &[Place], producer: usize) -> Vec<Place> {
     if scenario.keys != Keys::None {
         return places.to_vec();
@@ -62,7 +62,7 @@ fn places_of_producer(scenario: &Scenario, places: &[Place], producer: usize) ->
     places.iter().skip(producer % places.len()).step_by(step).copied().collect()
 }
 
-/// A connection to every address that the partitions have, and the way to each of them.
+/// Opens one connection per distinct address, and returns the route to each partition.
 fn connect_producer(
     target: &mut dyn Target,
     places: &[Place],
@@ -84,7 +84,7 @@ fn connect_producer(
     Ok(routes)
 }
 
-/// Who reads, and how many consumers share the partitions.
+/// Returns each reader and the number of consumers among which it splits the partitions.
 fn reader_parts(scenario: &Scenario, verify: bool) -> Vec<(ReaderPart, usize)> {
     let mut parts = Vec::new();
     if scenario.consumers > 0 {
@@ -94,7 +94,7 @@ fn reader_parts(scenario: &Scenario, verify: bool) -> Vec<(ReaderPart, usize)> {
         parts.push((ReaderPart { begins: Begins::AfterTraffic, measured: false, awaited: true }, 1));
     }
     let load = scenario.load();
-    // Spread over the measured window, so that each has more behind it to read than the one before.
+    // Spread the start times over the measured window, so that each reader has a larger backlog than the previous one.
     let step = load.measured / (scenario.catch_up_readers + 1);
     parts.extend((1..=scenario.catch_up_readers).map(|reader| {
         let begins = Begins::At(nanoseconds(load.warm_up + step * reader));

@@ -1,4 +1,4 @@
-//! Why a load could not be put on a target.
+//! Errors from running a load against a target.
 
 use std::fmt;
 use std::io;
@@ -8,12 +8,12 @@ use crate::limit::LimitError;
 use crate::scenario::ScenarioError;
 use crate::target::TargetError;
 
-/// Why a load could not be put on a target.
+/// The reason that a load could not be run against a target.
 #[derive(Debug)]
 pub enum MeasureError {
-    /// What was asked for makes no sense.
+    /// The scenario is invalid.
     Scenario(ScenarioError),
-    /// The target cannot be reached, or refuses.
+    /// The target is unreachable or rejected a request.
     Target(TargetError),
     /// The measured load itself ended early.
     Client(LoopError),
@@ -21,16 +21,16 @@ pub enum MeasureError {
     Limit(LimitError),
     /// A system call failed.
     Io {
-        /// What was being done.
+        /// The operation in progress.
         during: &'static str,
-        /// The kernel's answer.
+        /// The OS error.
         error: io::Error,
     },
-    /// One of these, and topics of the run could not be deleted.
+    /// Another error occurred, and some of the run's topics could not be deleted.
     Left {
-        /// Why it ended.
+        /// The error that ended the run.
         error: Box<MeasureError>,
-        /// Which topics are left, and why.
+        /// The remaining topics, each with the reason.
         left: Vec<String>,
     },
 }

@@ -1,4 +1,4 @@
-//! One load on one target, from its topics to its result.
+//! Runs one load against one target, from creating its topics to building the result.
 
 mod cast;
 mod error;
@@ -19,46 +19,46 @@ use crate::target::{ProduceOptions, StageCounts, Target};
 use crate::traffic::Traffic;
 pub use error::MeasureError;
 
-/// No deletion of a topic begins later than this after the first one.
+/// No further topic deletion starts once this much time has passed since the first.
 const DELETED_WITHIN: Duration = Duration::from_secs(5);
 
-/// Tells the runs of one process apart.
+/// Counter that distinguishes the runs of one process.
 static RUNS: AtomicU32 = AtomicU32::new(0);
 
-/// What to measure, and what the result shall say of it besides.
+/// What to measure, plus metadata to include in the result.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Measurement {
-    /// What is to be done.
+    /// The scenario to run.
     pub scenario: Scenario,
-    /// The name that the target goes by in tables and charts.
+    /// The target's name in tables and charts.
     pub name: String,
-    /// Where the target is, as it was given.
+    /// The target's URL, as given by the user.
     pub url: String,
-    /// What to type to repeat it.
+    /// The command line that repeats the run.
     pub command: String,
-    /// A directory on the disk that the target uses; the result tells what disk that is.
+    /// A directory on the target's disk, used to describe that disk in the result.
     pub directory: PathBuf,
-    /// The target's processes; empty: whoever listens at its address, where that is on this machine.
+    /// The target's process IDs. If empty, the local processes listening on its address are used.
     pub pids: Vec<u32>,
-    /// Without consumers, read everything back at the end and look for what was acknowledged.
+    /// If there are no consumers, read everything back at the end and check that all acknowledged records are present.
     pub verify: bool,
-    /// Ask the broker how long requests spend in each of its stages.
+    /// Query the broker for the time that requests spend in each of its stages.
     pub stages: bool,
 }
 
 impl Scenario {
-    /// What a target has to know of it when it is opened.
+    /// Returns the options needed to open a target for this scenario.
     pub fn produce_options(&self) -> ProduceOptions {
         ProduceOptions { acks: self.acks, codec: self.compression, replicas: self.replicas }
     }
 }
 
-/// Puts a load on a target, on topics of the run's own, which are deleted at its end. Told to stop, the result is of what
-/// was done so far. `pulse` hears of the run once a second.
+/// Runs a load against a target, on temporary topics that are deleted afterwards. If a stop is requested, the result covers the work done
+/// so far. `pulse` receives a progress update once per second.
 ///
 /// # Errors
-/// A scenario that makes no sense, a target that refuses to serve it or breaks its protocol. Refused and unanswered
-/// requests and lost records are no error; they are in the result.
+/// Fails if the scenario is invalid, or if the target rejects it or violates its protocol. Rejected requests, requests without a response
+/// and lost records are not errors; they are reported in the result.
 pub fn measure(
     target: &mut dyn Target,
     measurement: &Measurement,
@@ -85,7 +85,7 @@ pub fn measure(
     }
 }
 
-/// Deletes what it can `within` that time, all topics together; says which are left, and why.
+/// Deletes as many topics as possible within the total time `within`. Returns a note for each remaining topic, with the reason.
 fn delete_topics(target: &mut dyn Target, topics: &[String], within: Duration) -> Vec<String> {
     let began = Stopwatch::start();
     let mut left = Vec::new();
@@ -99,7 +99,7 @@ fn delete_topics(target: &mut dyn Target, topics: &[String], within: Duration) -
     left
 }
 
-/// `topics` gets the names of those that were created, also when something fails.
+/// Creates the topics and measures. The names of created topics are added to `topics`, even on failure.
 fn measure_on_topics(
     target: &mut dyn Target,
     measurement: &Measurement,
@@ -114,16 +114,16 @@ fn measure_on_topics(
     let mut owners: Vec<Vec<SocketAddr>> = Vec::with_capacity(scenario.topics as usize);
     for topic in 0..scenario.topics {
         let name = format!("bench-{process}-{started_unix_ms}-{number}-{topic}");
-        // Also one whose creation fails half-way is deleted: nobody else has a topic of that name.
+        // Delete the topic even if its creation fails partway: the name is unique to this run.
         topics.push(name.clone());
-        // What is no process of its own leaves nothing behind.
+        // An in-process target leaves nothing behind.
         if !target.addresses().is_empty() {
             stop.note_topic(&name);
         }
         owners.push(target.create_topic(&name, scenario.partitions)?);
     }
     let acknowledgement = target.acknowledgement()?;
-    // Unique enough that a record of another run is told from one of this.
+    // Unique enough to distinguish this run's records from those of another run.
     let run = (started_unix_ms.cast_unsigned() << 22) ^ u64::from(process) ^ (u64::from(number) << 50);
     let (cast, routes) = cast::assemble(target, scenario, &owners, run, measurement.verify)?;
     let traffic = Traffic::new(scenario, run, &routes);

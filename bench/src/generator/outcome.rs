@@ -1,4 +1,4 @@
-//! A run's books as a result that lasts.
+//! Converts a run's ledger into a result that can be saved.
 
 use crate::client_loop::{Outcome, ReaderOutcome};
 use crate::figures::{is_generator_bound, rounded};
@@ -12,7 +12,7 @@ use crate::target::{Acknowledgement, Broker};
 
 use super::Measurement;
 
-/// What a result says beside what was booked.
+/// The parts of a result that do not come from the ledger.
 pub(super) struct Context<'a> {
     pub(super) measurement: &'a Measurement,
     pub(super) started_unix_ms: i64,
@@ -114,8 +114,8 @@ fn seconds(figures: Vec<SecondFigures>, ledger: &Ledger, sampled: &Sampled) -> V
     figures.into_iter().enumerate().map(second).collect()
 }
 
-/// Of all readers that were to find everything together; `None` where there was none, or where the run was cut off before
-/// it could look.
+/// Combines the integrity checks of all readers that had to read every record. Returns `None` if there was no such reader, or if the run
+/// ended before one started.
 fn integrity(ledger: &Ledger, readers: &[ReaderOutcome], interrupted: bool) -> Option<Integrity> {
     let mut judged = readers.iter().filter(|outcome| outcome.awaited && outcome.began).peekable();
     judged.peek()?;
@@ -128,7 +128,7 @@ fn integrity(ledger: &Ledger, readers: &[ReaderOutcome], interrupted: bool) -> O
         integrity.duplicated_records += verdict.duplicated;
         integrity.out_of_order_records += verdict.out_of_order;
         integrity.lost_records += verdict.passed_over;
-        // Only what others came behind is surely lost: a broker may also pause for longer than a reader waits.
+        // A record is certainly lost only if later records arrived: a broker may also pause for longer than a reader waits.
         if *was_reading || interrupted {
             integrity.unread_records += verdict.not_reached;
         } else {

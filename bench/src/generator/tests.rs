@@ -1,4 +1,4 @@
-//! The generator against a small broker in memory, honest or not, and against nobody.
+//! Tests the generator against a small in-memory broker, correct or faulty, and against the null target.
 
 mod broker;
 mod encrypted;
@@ -57,7 +57,7 @@ fn an_honest_broker_is_found_honest_and_left_clean() {
         Integrity { acknowledged_records: 110, readers: 1, found_records: 110, ..Integrity::default() };
     assert_eq!(run.integrity, Some(wanted));
     assert_eq!(run.target.version.as_deref(), Some("Ringmain 0.0.test"));
-    // It listens in this process.
+    // The broker runs in this process.
     assert_eq!(run.broker.as_ref().unwrap().pids, [std::process::id()]);
     let stored = stored.lock().unwrap();
     assert!(stored.deleted);
@@ -78,7 +78,7 @@ fn a_broker_that_loses_doubles_or_reorders_is_caught_live_and_afterwards() {
     for (honesty, wanted) in cases {
         for consumers in [0, 1] {
             let (address, _) = start_broker(honesty);
-            // One producer: what is held back is then followed by records of the same stream.
+            // Use one producer, so that the delayed batch is followed by records of the same stream.
             let run = run(address, Scenario { consumers, producers: 1, ..scenario() });
             let found = run.integrity.unwrap();
             let counts = (found.lost_records, found.duplicated_records, found.out_of_order_records);
@@ -97,7 +97,7 @@ fn refusals_are_counted_by_name_and_not_as_throughput() {
     assert!(run.integrity.unwrap().holds());
 }
 
-/// Requests that the broker has seen when the run is interrupted: some behind the warm-up.
+/// Requests the broker has seen when the run is interrupted; enough to be past the warm-up.
 const PRODUCED_BEFORE_STOP: usize = 300;
 
 #[test]

@@ -1,4 +1,4 @@
-//! Books what a run sent, got acknowledged and read, and decides which of it counts. Logic without IO or clock.
+//! Tracks the records that a run sent, got acknowledged and read, and decides which of them are measured. Uses no IO or clock.
 
 mod owed;
 mod ranges;
@@ -15,7 +15,7 @@ pub(crate) use reader::Reader;
 use series::Kind;
 pub(crate) use series::{SecondFigures, Series};
 
-/// Counts of requests of a whole run, figures of its measured window. Times are nanoseconds since the run began.
+/// Request counts for the whole run, and figures for its measured window. Times are nanoseconds since the run began.
 #[derive(Clone, Debug)]
 pub(crate) struct Ledger {
     measured_from: u64,
@@ -24,32 +24,32 @@ pub(crate) struct Ledger {
     pub(crate) sent: u64,
     /// Requests all of whose records were acknowledged.
     pub(crate) acknowledged: u64,
-    /// Requests that were answered with no.
+    /// Requests that were rejected.
     pub(crate) refused: u64,
-    /// How often each reason was given.
+    /// Number of rejections by reason.
     pub(crate) errors: BTreeMap<String, u64>,
-    /// Records that were due and left in no request before the run was over.
+    /// Records that were due but had not been sent when the run ended.
     pub(crate) unsent_records: u64,
     /// Records whose acknowledgement was read within the window.
     pub(crate) produced: Amount,
     /// Records that consumers received within the window.
     pub(crate) consumed: Amount,
-    /// From when a record was due to when its acknowledgement was read, or to the end where it never came.
+    /// Time from when a record was due until its acknowledgement was read, or until the end of the run if none arrived.
     pub(crate) send_to_ack: Latencies,
-    /// From when a record was due to when a consumer had it, or to the end where it never came.
+    /// Time from when a record was due until a consumer received it, or until the end of the run if none did.
     pub(crate) end_to_end: Latencies,
-    /// From when a record was due to when the generator took it in hand: its own part of the latencies. Empty in a closed
-    /// loop, where a record is due when it is sent.
+    /// Time from when a record was due until the generator picked it up: the generator's own contribution to the latencies. Empty in a
+    /// closed loop, where a record is due when it is sent.
     pub(crate) lateness: Latencies,
     /// How often a producer's connection was lost.
     pub(crate) outages: u64,
     /// The longest time in which nothing was acknowledged on such a connection.
     pub(crate) longest_outage: u64,
-    /// How long of the window the generator had nothing to do.
+    /// Time within the window during which the generator was idle.
     idle: u64,
     /// Sequences acknowledged, by stream.
     pub(crate) acknowledged_sequences: Vec<Ranges>,
-    /// The same, as a number of records.
+    /// Total number of acknowledged records.
     pub(crate) acknowledged_records: u64,
     owed: Owed,
     series: Series,
@@ -63,7 +63,7 @@ pub(crate) struct Amount {
 }
 
 impl Ledger {
-    /// Nothing booked; the window is `measured_from..measured_until`.
+    /// Creates an empty ledger with the window `measured_from..measured_until`.
     pub(crate) fn new(streams: usize, measured_from: u64, measured_until: u64) -> Self {
         Self {
             measured_from,
@@ -88,8 +88,8 @@ impl Ledger {
         }
     }
 
-    /// A record of a schedule was taken in hand. `free_since` is when the generator could last take one: what it was kept
-    /// from doing before that is not its own lateness.
+    /// Records that the generator picked up a scheduled record. `free_since` is when the generator last became able to do so; time blocked
+    /// before that does not count as its lateness.
     pub(crate) fn handle_due(&mut self, due: u64, now: u64, free_since: u64) {
         if let Some(at) = self.within(due) {
             let lateness = now.saturating_sub(due.max(free_since));
@@ -98,22 +98,22 @@ impl Ledger {
         }
     }
 
-    /// The generator had nothing to do in `from..until` but to wait for the target or the schedule.
+    /// Records that the generator was idle in `from..until`, waiting for the target or the schedule.
     pub(crate) fn handle_idle(&mut self, from: u64, until: u64) {
         self.idle += until.min(self.measured_until).saturating_sub(from.max(self.measured_from));
     }
 
-    /// A request left.
+    /// Counts a sent request.
     pub(crate) fn handle_sent(&mut self) {
         self.sent += 1;
     }
 
-    /// The answer to a request was read; `refused` says why it was no acknowledgement.
+    /// Handles the response to a request. `refused` is the reason if the request was rejected.
     pub(crate) fn handle_answered(&mut self, sent: &Sent, now: u64, refused: Option<String>) {
         if let Some(reason) = refused {
             self.refused += 1;
             *self.errors.entry(reason).or_default() += 1;
-            // Whoever refuses is not faster for it: these records wait for an acknowledgement that never comes.
+            // Rejecting must not improve a target's latency: these records count as waiting until the end.
             let never = self.measured_until.max(now);
             sent.dues.iter().for_each(|&due| self.book_wait(due, never));
             return;
@@ -134,18 +134,18 @@ impl Ledger {
         }
     }
 
-    /// A connection was lost, and nothing was acknowledged on it for so long.
+    /// Records a lost connection and how long nothing was acknowledged on it.
     pub(crate) fn handle_outage(&mut self, nanoseconds: u64) {
         self.outages += 1;
         self.longest_outage = self.longest_outage.max(nanoseconds);
     }
 
-    /// A request has no answer at the end: its records waited at least until then.
+    /// Handles a request that has no response at the end of the run. Its records waited at least until `now`.
     pub(crate) fn handle_unanswered(&mut self, dues: &[u64], now: u64) {
         dues.iter().for_each(|&due| self.book_wait(due, now));
     }
 
-    /// A record that was due is in no request at the end: it waited at least until then.
+    /// Handles a due record that is still unsent at the end of the run. It waited at least until `now`.
     pub(crate) fn handle_unsent(&mut self, due: u64, now: u64) {
         self.unsent_records += 1;
         self.book_wait(due, now);
@@ -163,7 +163,7 @@ impl Ledger {
         self.handle_worked_off(due, (now, now), bytes);
     }
 
-    /// The same of a consumer that got it `now`, and will be `done` with it later.
+    /// Handles a record that a consumer received at `now` and finishes processing at `done`.
     pub(crate) fn handle_worked_off(&mut self, due: u64, (now, done): (u64, u64), bytes: u64) {
         if self.within(done).is_some() {
             self.consumed.add(1, bytes);
@@ -178,7 +178,7 @@ impl Ledger {
         }
     }
 
-    /// At the end some of `readers` may lack records that were acknowledged: these waited at least until then.
+    /// Handles acknowledged records that some of `readers` still lack at the end of the run. They waited at least until `now`.
     pub(crate) fn handle_unread(&mut self, readers: u64, now: u64) {
         for (at, records) in self.owed.missing(readers) {
             let waited = now.saturating_sub(self.measured_from + at);
@@ -187,12 +187,12 @@ impl Ledger {
         }
     }
 
-    /// Requests that have no answer.
+    /// Returns the number of requests without a response.
     pub(crate) fn unanswered(&self) -> u64 {
         self.sent - self.acknowledged - self.refused
     }
 
-    /// The window ends at `now` instead of later; what was booked stays.
+    /// Ends the window early, at `now`. Everything already recorded is kept.
     pub(crate) fn cut_window(&mut self, now: u64) {
         self.measured_until = self.measured_until.min(now).max(self.measured_from);
     }
@@ -202,18 +202,18 @@ impl Ledger {
         (self.measured_until - self.measured_from) as f64 / 1e9
     }
 
-    /// Which part of the measured window the generator was busy, from 0 to 1.
+    /// Returns the fraction of the measured window in which the generator was busy, from 0 to 1.
     pub(crate) fn busy(&self) -> f64 {
         let window = self.measured_until - self.measured_from;
         if window > 0 { window.saturating_sub(self.idle) as f64 / window as f64 } else { 0.0 }
     }
 
-    /// The measured window second by second.
+    /// Takes the per-second figures of the measured window.
     pub(crate) fn take_seconds(&mut self) -> Vec<SecondFigures> {
         std::mem::take(&mut self.series).into_seconds(self.measured_until - self.measured_from)
     }
 
-    /// How far into the measured window that is, if it lies in it.
+    /// Returns the offset of `at` in the measured window, or `None` if it is outside.
     fn within(&self, at: u64) -> Option<u64> {
         (self.measured_from..self.measured_until).contains(&at).then(|| at - self.measured_from)
     }
@@ -225,7 +225,7 @@ impl Amount {
         self.bytes += bytes;
     }
 
-    /// Records a second; 0 over no time.
+    /// Returns records per second, or 0 if `seconds` is 0.
     pub(crate) fn records_per(self, seconds: f64) -> f64 {
         if seconds > 0.0 { self.records as f64 / seconds } else { 0.0 }
     }
@@ -279,7 +279,7 @@ mod tests {
         assert_eq!(Ledger::new(1, 100, 100).busy(), 0.0);
     }
 
-    /// A consumer that falls behind is not faster for what it never got.
+    /// Records that a lagging consumer never received must still count in its latency.
     #[test]
     fn a_record_that_no_consumer_got_has_waited_to_the_end() {
         let mut ledger = Ledger::new(1, 0, 1_000 * MILLISECOND);

@@ -1,9 +1,9 @@
-//! Records that consumers are still owed, by when they were due: those that wait longest must not be missing from the latencies.
+//! Tracks records that consumers have not yet received, by due time, so that the longest waits are not missing from the latencies.
 
-/// Parts of the measured window that are told apart.
+/// Number of slices that the measured window is divided into.
 const SLICES: u64 = 1_000;
 
-/// Counts what was acknowledged and what consumers got, in slices of the measured window. Times are nanoseconds since it began.
+/// Counts acknowledged and consumed records per slice of the measured window. Times are nanoseconds since the window began.
 #[derive(Clone, Debug)]
 pub(super) struct Owed {
     slice: u64,
@@ -17,22 +17,22 @@ struct Slice {
 }
 
 impl Owed {
-    /// For a window of that length.
+    /// Creates counters for a window of the given length.
     pub(super) fn new(window: u64) -> Self {
         Self { slice: window.div_ceil(SLICES).max(1), slices: vec![Slice::default(); SLICES as usize] }
     }
 
-    /// A record that was due then was acknowledged.
+    /// Counts an acknowledged record that was due at `due`.
     pub(super) fn handle_acknowledged(&mut self, due: u64) {
         self.of(due).acknowledged += 1;
     }
 
-    /// A consumer got a record that was due then.
+    /// Counts a consumed record that was due at `due`.
     pub(super) fn handle_consumed(&mut self, due: u64) {
         self.of(due).consumed += 1;
     }
 
-    /// What is missing where each of `readers` is to get everything: when it was due at the latest, and how many records.
+    /// Returns the latest due time and the number of missing records per slice, given that each of `readers` must receive every record.
     pub(super) fn missing(&self, readers: u64) -> impl Iterator<Item = (u64, u64)> {
         let ends = (1..).map(move |slices| slices * self.slice - 1);
         let missing = move |slice: &Slice| (slice.acknowledged * readers).saturating_sub(slice.consumed);

@@ -1,21 +1,21 @@
-//! Sets of numbers that mostly come in order, kept as ranges.
+//! Sets of numbers that mostly arrive in order, stored as ranges.
 
 use std::ops::Range;
 
-/// A set of numbers. Adding at its end costs the same however many there are.
+/// A set of numbers. Appending at the end costs the same regardless of the set's size.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Ranges {
-    /// In order, none empty, none touching the next.
+    /// Sorted, non-empty and non-adjacent.
     ranges: Vec<Range<u64>>,
 }
 
 impl Ranges {
-    /// Adds numbers, some of which may be there.
+    /// Adds a range of numbers, some of which may already be present.
     pub(crate) fn insert(&mut self, mut added: Range<u64>) {
         if added.is_empty() {
             return;
         }
-        // What begins behind the end of `added` stays behind it; what ends before its start stays before it.
+        // Ranges that start after the end of `added`, or end before its start, are unaffected.
         let end = self.ranges.partition_point(|range| range.start <= added.end);
         let start = self.ranges[..end].partition_point(|range| range.end < added.start);
         if let (Some(first), Some(last)) = (self.ranges[start..end].first(), self.ranges[start..end].last()) {
@@ -24,7 +24,7 @@ impl Ranges {
         self.ranges.splice(start..end, [added]);
     }
 
-    /// Takes a number out; whether it was there.
+    /// Removes a number and returns whether it was present.
     pub(crate) fn remove(&mut self, number: u64) -> bool {
         let place = self.ranges.partition_point(|range| range.end <= number);
         let Some(range) = self.ranges.get(place).filter(|range| range.contains(&number)).cloned() else {
@@ -35,13 +35,13 @@ impl Ranges {
         true
     }
 
-    /// How many numbers there are.
+    /// Returns the size of the set.
     #[cfg(test)]
     pub(crate) fn count(&self) -> u64 {
         self.ranges.iter().map(|range| range.end - range.start).sum()
     }
 
-    /// How many numbers are also in `other`.
+    /// Returns how many numbers are also in `other`.
     pub(crate) fn count_shared(&self, other: &Self) -> u64 {
         let (mut mine, mut theirs) = (self.ranges.iter().peekable(), other.ranges.iter().peekable());
         let mut count = 0;
@@ -71,7 +71,7 @@ mod tests {
         start..start + rand::RngExt::random_range(random, 0..8)
     }
 
-    /// Against the set that it stands for.
+    /// Checks against a plain set as the model.
     #[test]
     fn ranges_are_a_set() {
         let mut random = ChaCha8Rng::seed_from_u64(11);

@@ -1,4 +1,4 @@
-//! What somebody who reads everything has found, judged against what was acknowledged.
+//! Checks the records that a reader received against those that were acknowledged.
 
 use super::ranges::Ranges;
 
@@ -12,27 +12,27 @@ pub(crate) struct Reader {
     out_of_order: u64,
 }
 
-/// One stream as a reader found it.
+/// A reader's progress in one stream.
 #[derive(Clone, Debug, Default)]
 struct Found {
     /// One more than the latest sequence found.
     end: u64,
-    /// Sequences below that which were passed over.
+    /// Sequences below `end` that were skipped.
     missing: Ranges,
 }
 
-/// What a reader's records say about the acknowledgements.
+/// The result of comparing a reader's records with the acknowledgements.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Verdict {
     /// Distinct records found.
     pub(crate) found: u64,
-    /// Acknowledged, not found, and something later of the same stream was.
+    /// Acknowledged but not found, although a later record of the same stream was found.
     pub(crate) passed_over: u64,
-    /// Acknowledged, not found, and nothing later of the same stream was either.
+    /// Acknowledged but not found, and no later record of the same stream was found.
     pub(crate) not_reached: u64,
     /// Found more than once.
     pub(crate) duplicated: u64,
-    /// Found behind a later one of the same stream.
+    /// Found after a later record of the same stream.
     pub(crate) out_of_order: u64,
 }
 
@@ -41,7 +41,7 @@ impl Reader {
         Self { streams: vec![Found::default(); streams], found: 0, duplicated: 0, out_of_order: 0 }
     }
 
-    /// A record was found. `false` when the run has no such stream.
+    /// Handles a received record. Returns `false` if the run has no such stream.
     pub(crate) fn handle_record(&mut self, stream: u32, sequence: u64) -> bool {
         let Some(found) = self.streams.get_mut(stream as usize) else { return false };
         if sequence >= found.end {
@@ -91,9 +91,9 @@ mod tests {
     #[test]
     fn what_was_acknowledged_and_found_once_in_order_is_well() {
         assert_eq!(judged(&[0, 1, 2], &[0, 1, 2]), Verdict { found: 3, ..Verdict::default() });
-        // Refused or without an answer, and there all the same.
+        // Rejected or without a response, but stored anyway.
         assert_eq!(judged(&[0, 1, 2], &[0, 2]), Verdict { found: 3, ..Verdict::default() });
-        // Refused, and not there.
+        // Rejected and not stored.
         assert_eq!(judged(&[0, 2], &[0, 2]), Verdict { found: 2, ..Verdict::default() });
     }
 

@@ -1,29 +1,29 @@
-//! The measured window second by second.
+//! Per-second figures for the measured window.
 
 use std::collections::VecDeque;
 
 use crate::latency::{Latencies, LatencySummary};
 
 const SECOND: u64 = 1_000_000_000;
-/// Seconds whose latencies are still collected: as long as a latency can be.
+/// Number of seconds that still accept latency samples; covers the longest possible latency.
 const OPEN_SECONDS: usize = 121;
 
-/// One second of the measured window. Latencies are of what was due in it, counts of what arrived in it.
+/// One second of the measured window. Latencies cover the records due in that second; counts cover those that arrived in it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct SecondFigures {
     /// Records acknowledged.
     pub(crate) produced_records: u64,
     /// Records that consumers received.
     pub(crate) consumed_records: u64,
-    /// From due to acknowledged.
+    /// Time from due to acknowledged.
     pub(crate) send_to_ack: LatencySummary,
-    /// From due to a consumer.
+    /// Time from due to received by a consumer.
     pub(crate) end_to_end: LatencySummary,
-    /// From due to taken in by the generator.
+    /// Time from due to picked up by the generator.
     pub(crate) lateness: LatencySummary,
 }
 
-/// Which latency a sample is of.
+/// The kind of latency that a sample measures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     SendToAck,
@@ -31,7 +31,7 @@ pub(crate) enum Kind {
     Lateness,
 }
 
-/// Collects seconds. Times are nanoseconds since the measured window began.
+/// Collects per-second figures. Times are nanoseconds since the measured window began.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Series {
     closed: Vec<SecondFigures>,
@@ -42,7 +42,7 @@ pub(crate) struct Series {
 struct OpenSecond {
     produced_records: u64,
     consumed_records: u64,
-    /// By [`Kind`]; made with the first sample.
+    /// Indexed by [`Kind`]; created on the first sample.
     latencies: [Option<Latencies>; 3],
 }
 
@@ -51,7 +51,7 @@ impl Series {
         self.record_many(kind, due, nanoseconds, 1);
     }
 
-    /// `count` samples of the same length.
+    /// Records `count` samples with the same value.
     pub(crate) fn record_many(&mut self, kind: Kind, due: u64, nanoseconds: u64, count: u64) {
         if let Some(second) = self.second(due) {
             let latencies = second.latencies[kind as usize].get_or_insert_with(Latencies::coarse);
@@ -71,7 +71,7 @@ impl Series {
         }
     }
 
-    /// All seconds up to `end`, which may lie within the last one.
+    /// Returns all seconds up to `end`. The last one may be partial.
     pub(crate) fn into_seconds(mut self, end: u64) -> Vec<SecondFigures> {
         if end > 0 {
             self.second(end - 1);
@@ -82,7 +82,7 @@ impl Series {
         self.closed
     }
 
-    /// The second that `at` lies in; `None` when it was closed.
+    /// Returns the second that contains `at`, or `None` if it is already closed.
     fn second(&mut self, at: u64) -> Option<&mut OpenSecond> {
         let number = usize::try_from(at / SECOND).expect("a run is shorter than that");
         let place = number.checked_sub(self.closed.len())?;

@@ -1,11 +1,11 @@
-//! Memory that O_DIRECT accepts.
+//! Aligned memory for O_DIRECT.
 
 use std::ops::{Deref, DerefMut};
 
-/// The block of the log: writes and buffers of direct IO are whole multiples of it, at addresses that are, too.
+/// The log's block size. Direct IO lengths and buffer addresses are multiples of it.
 pub(super) const BLOCK_BYTES: usize = 4096;
 
-/// Zeroed bytes at an address that is a multiple of [`BLOCK_BYTES`]. They stay where they are when this moves.
+/// Zeroed bytes aligned to [`BLOCK_BYTES`]. Their address does not change when this value is moved.
 #[derive(Debug)]
 pub(super) struct AlignedBuffer {
     bytes: Vec<u8>,
@@ -16,7 +16,7 @@ pub(super) struct AlignedBuffer {
 impl AlignedBuffer {
     pub(super) fn zeroed(length: usize) -> Self {
         let mut bytes = vec![0; length + BLOCK_BYTES];
-        // Touched once, so that no page fault falls into what is measured.
+        // Touch every page now, so that no page fault occurs during a measurement.
         bytes.fill(0);
         let start = bytes.as_ptr().addr().next_multiple_of(BLOCK_BYTES) - bytes.as_ptr().addr();
         Self { bytes, start, length }

@@ -1,5 +1,4 @@
-//! What a broker spends on checking a produced batch: its header and checksum, and its records, each of which consumers have to be
-//! able to read.
+//! Measures the cost of validating a produced batch: its header, its checksum, and its records, which consumers must be able to read.
 
 use std::hint::black_box;
 use std::time::Duration;
@@ -13,7 +12,7 @@ use crate::figures::rounded;
 
 /// Bytes of a batch before it is compressed.
 const BATCH_BYTES: usize = 64 * 1024;
-/// Bytes of a record's value, and how it is compressed.
+/// Record value size in bytes and codec of each measured batch.
 const BATCHES: [(usize, Codec); 6] = [
     (1024, Codec::None),
     (100, Codec::None),
@@ -23,20 +22,20 @@ const BATCHES: [(usize, Codec); 6] = [
     (100, Codec::Gzip),
 ];
 
-/// What checking one batch takes.
+/// The time needed to check one batch.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct BatchCheckReport {
-    /// How it is compressed.
+    /// The compression codec.
     pub codec: String,
-    /// How many records it has: together 64 KiB before they are compressed.
+    /// Number of records; they total 64 KiB uncompressed.
     pub records: u32,
-    /// Its header and checksum, in microseconds.
+    /// Time to check the header and checksum, in microseconds.
     pub header_us: f64,
-    /// Its records, in microseconds.
+    /// Time to check the records, in microseconds.
     pub records_us: f64,
 }
 
-/// Checks batches of every kind for `duration` in all.
+/// Measures every kind of batch, taking `duration` in total.
 pub(super) fn measure(duration: Duration) -> Vec<BatchCheckReport> {
     let part = duration / (2 * BATCHES.len() as u32);
     let measure_one = |(value_bytes, codec): (usize, Codec)| {
@@ -61,7 +60,7 @@ pub(super) fn measure(duration: Duration) -> Vec<BatchCheckReport> {
     BATCHES.map(measure_one).into()
 }
 
-/// Values as services write them: words that come again, and numbers that do not.
+/// Builds a batch of realistic values: repeated words mixed with unique numbers.
 fn batch(value_bytes: usize, codec: Codec) -> (Vec<u8>, u32) {
     let mut builder = BatchBuilder::new(codec);
     let mut number = 1_u64;
@@ -79,7 +78,7 @@ fn batch(value_bytes: usize, codec: Codec) -> (Vec<u8>, u32) {
 }
 
 fn microseconds(duration: Duration, mut work: impl FnMut()) -> f64 {
-    // The first turn pays for page faults and cold caches.
+    // The first iteration pays for page faults and cold caches.
     work();
     let began = Stopwatch::start();
     let mut turns = 0;

@@ -1,4 +1,4 @@
-//! The disk alone: synced direct writes one by one and in a stream, and direct reads.
+//! Measures the disk alone: synced direct writes, singly and streamed, and direct reads.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ pub(super) const STREAMS: [(Direction, usize, usize); 9] = [
     (Direction::Read, 256 * 1024, 4),
 ];
 
-/// Which way the bytes go.
+/// The direction of a transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Direction {
@@ -35,12 +35,12 @@ pub enum Direction {
     Read,
 }
 
-/// The disk without network or requests.
+/// Disk measurements, without network or requests.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct DiskReport {
-    /// A synced write of 4 KiB through the driver, one at a time: before there were two, that was the ring.
+    /// Latency of a synced 4 KiB write through the driver, one at a time. The name dates from when io_uring was the only driver.
     pub ring_write_4k: LatencySummary,
-    /// The same through a blocking `pwritev2`.
+    /// Latency of a synced 4 KiB write through a blocking `pwritev2`.
     pub blocking_write_4k: LatencySummary,
     /// Sequential streams.
     pub streams: Vec<StreamReport>,
@@ -49,7 +49,7 @@ pub struct DiskReport {
 /// A sequential stream, wrapping at the end of the file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StreamReport {
-    /// Which way.
+    /// Whether the stream writes or reads.
     pub direction: Direction,
     /// Bytes of each operation.
     pub block_bytes: usize,
@@ -57,7 +57,7 @@ pub struct StreamReport {
     pub depth: usize,
     /// Millions of bytes a second.
     pub megabytes_per_second: f64,
-    /// Of each operation.
+    /// Latency of each operation.
     pub latency: LatencySummary,
 }
 

@@ -1,4 +1,4 @@
-//! What carries out the probes' IO, as one of the broker's own drivers would: io_uring, or epoll and threads.
+//! IO backends for the probes, mirroring the broker's drivers: io_uring, or epoll and threads.
 
 use std::fmt;
 use std::io;
@@ -13,11 +13,11 @@ use super::error::LimitError;
 use super::probe_file::ProbeFile;
 use super::ring::ProbeRing;
 
-/// Which of them.
+/// The IO backend used by the probes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Driver {
-    /// io_uring: the only one before there were two.
+    /// io_uring. The default, because it was originally the only driver.
     #[default]
     Uring,
     /// epoll for sockets, threads for the disk.
@@ -25,13 +25,13 @@ pub enum Driver {
 }
 
 impl Driver {
-    /// io_uring where it can be had.
+    /// Returns io_uring if it is available, otherwise epoll.
     pub fn of_host() -> Self {
         let tried = ProbeRing::new(8, None).and_then(|mut ring| ring.provide_receive_buffers(2, 64));
         if tried.is_ok() { Self::Uring } else { Self::Epoll }
     }
 
-    /// Begins to carry out at most `operations` at once, and looks for work as long as `spin` says before it sleeps.
+    /// Creates a backend for at most `operations` concurrent operations, which polls for `spin` before it sleeps.
     pub(super) fn begin(
         self,
         operations: u32,
@@ -54,10 +54,10 @@ impl fmt::Display for Driver {
     }
 }
 
-/// Carries operations out for one thread, which must be the one that made it. Memory is handed over with each of them and comes
-/// back with its completion.
+/// Performs IO for one thread, which must be the thread that created it. Each operation takes ownership of its buffer and returns it with
+/// the completion.
 pub(super) trait Carrier {
-    /// Provides `count` buffers (a power of two) of `length` bytes for receives. Once, before any.
+    /// Provides `count` receive buffers (a power of two) of `length` bytes. Call once, before any receive.
     fn provide_receive_buffers(&mut self, count: u16, length: usize) -> io::Result<()>;
 
     /// Writes the first `length` bytes of `buffer`, durable when it completes.
@@ -73,7 +73,7 @@ pub(super) trait Carrier {
     /// Reads the whole of `buffer`.
     fn read(&mut self, file: &ProbeFile, buffer: AlignedBuffer, offset: u64, token: u32) -> io::Result<()>;
 
-    /// Sends `bytes`. Of sockets, each has a token of its own.
+    /// Sends `bytes`. Each socket must have its own token.
     fn send(&mut self, socket: BorrowedFd<'_>, bytes: Vec<u8>, token: u32) -> io::Result<()>;
 
     /// Receives once, into one of the provided buffers.
@@ -82,14 +82,14 @@ pub(super) trait Carrier {
     /// The bytes of a completed receive.
     fn received(&self, bytes: &ReceivedBytes) -> &[u8];
 
-    /// Lets its buffer be received into again.
+    /// Returns a receive buffer for reuse.
     fn give_back(&mut self, bytes: ReceivedBytes);
 
-    /// Starts what was asked for, waits until at least one operation has ended, and adds all that have to `completions`.
+    /// Submits the queued operations, waits until at least one completes, and appends all completions to `completions`.
     fn turn(&mut self, completions: &mut Vec<Completion>) -> io::Result<()>;
 }
 
-/// An operation has ended; its memory is the caller's again. `token` is what the caller named it.
+/// A completed operation, which returns its buffer to the caller. `token` is the value that the caller passed.
 #[derive(Debug)]
 pub(super) enum Completion {
     /// A read or write of blocks.
@@ -100,7 +100,7 @@ pub(super) enum Completion {
     Received { token: u32, bytes: io::Result<Option<ReceivedBytes>> },
 }
 
-/// Received bytes, still in one of the provided buffers; to be given back.
+/// Received bytes that are still in a provided buffer. The buffer must be returned with `give_back`.
 #[derive(Debug)]
 pub(super) struct ReceivedBytes {
     pub(super) buffer: u16,

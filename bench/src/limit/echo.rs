@@ -1,10 +1,11 @@
-//! The bare durable echo: one thread receives, groups, writes synced, and answers. What a broker on this host cannot beat.
+//! The bare durable echo: one thread receives requests, groups them, writes them synced, and responds. No broker on this host can be
+//! faster.
 //!
-//! Group commit as the broker does it: with fewer than K groups in flight a group leaves at once; with K in flight,
-//! requests gather into the next one. Answers leave in order, when the group that holds their request is durable.
+//! Group commit works as in the broker: with fewer than K groups in flight, a group is written immediately; with K in flight, requests
+//! accumulate in the next one. Responses are sent in order, once the request's group is durable.
 //!
-//! A replicated echo is one that also sends every request on to others as they are, and answers when a majority of all has it
-//! on disk. The others are bare echoes themselves, whose only client it is.
+//! A replicated echo also forwards every request unchanged to its followers, and responds once a majority has it on disk. The followers are
+//! bare echoes whose only client is the leader.
 
 use std::collections::VecDeque;
 use std::io;
@@ -21,16 +22,16 @@ use super::driver::{Carrier, Completion, Driver, ReceivedBytes};
 use super::error::LimitError;
 use super::probe_file::ProbeFile;
 
-/// Length of an answer; it repeats that many bytes of the request.
+/// Length of a response, which repeats the first bytes of the request.
 pub(super) const ANSWER_BYTES: usize = 64;
-/// Largest group, and so the most that one write carries, unless a single request is larger: as the broker has it by default.
+/// Maximum size of a group, and thus of one write, unless a single request is larger. Matches the broker's default.
 const GROUP_BYTES_MAX: usize = 1024 * 1024;
-/// Groups that are being written, or are on disk here and wait for echoes that follow: the broker's log goes on, too, while
-/// others write.
+/// Maximum groups that are being written or are durable locally and waiting for followers. The broker's log also keeps writing while
+/// followers catch up.
 const GROUPS_UNANSWERED_MAX: usize = 32;
-/// Room that one receive has.
+/// Buffer size of one receive.
 const RECEIVE_BYTES: usize = 16 * 1024;
-/// Tokens of the ring are connections; a group has none of its own because groups are told apart by their order number.
+/// Socket operations use the connection index as their token; group writes use the group's sequence number.
 const CONNECTIONS_MAX: usize = 1 << 14;
 
 /// How an echo is run.
@@ -46,24 +47,24 @@ pub(super) struct EchoSettings {
 }
 
 impl EchoSettings {
-    /// So much that groups in flight and one more have room in a file of that length.
+    /// Returns the maximum group size such that the groups in flight, plus one, fit in a file of `file_bytes`.
     pub(super) fn group_bytes_max(&self, file_bytes: u64) -> usize {
         let room = usize::try_from(file_bytes).unwrap_or(usize::MAX) / (self.groups_in_flight + 1);
         self.request_bytes().max(GROUP_BYTES_MAX.min(room / BLOCK_BYTES * BLOCK_BYTES))
     }
 
-    /// Bytes of file below which groups in flight would overwrite one another.
+    /// Returns the minimum file size at which groups in flight do not overwrite one another.
     pub(super) fn file_bytes_min(&self) -> u64 {
         (self.request_bytes() * (self.groups_in_flight + 1)) as u64
     }
 
-    /// What a group of one request writes.
+    /// Returns the bytes written for a group of one request.
     fn request_bytes(&self) -> usize {
         self.payload_bytes.next_multiple_of(BLOCK_BYTES)
     }
 }
 
-/// What an echo did.
+/// Counters of the work that an echo did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct EchoServed {
     pub(super) requests: u64,
@@ -71,13 +72,13 @@ pub(super) struct EchoServed {
     pub(super) bytes_written: u64,
 }
 
-/// A running echo. It ends when the other ends of its connections are closed.
+/// A running echo server. It exits when all clients have closed their connections.
 pub(super) struct EchoServer {
     thread: JoinHandle<Result<EchoServed, LimitError>>,
 }
 
 impl EchoServer {
-    /// Starts the server thread; the sockets are the clients' ends.
+    /// Starts the server thread. Returns the server and the client sockets.
     pub(super) fn start(
         settings: EchoSettings,
         file: ProbeFile,
@@ -85,7 +86,7 @@ impl EchoServer {
         Self::start_leading(settings, file, Vec::new())
     }
 
-    /// The same, with connections to echoes that follow: each takes requests of the same length.
+    /// Starts the server as a leader with connections to `followers`, which must accept requests of the same length.
     pub(super) fn start_leading(
         settings: EchoSettings,
         file: ProbeFile,
@@ -103,7 +104,7 @@ impl EchoServer {
         Ok((Self { thread }, clients))
     }
 
-    /// Waits for the end.
+    /// Waits for the server thread to exit.
     pub(super) fn join(self) -> Result<EchoServed, LimitError> {
         self.thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
@@ -148,13 +149,13 @@ struct Echo {
     payload_bytes: usize,
     group_bytes_max: usize,
     groups_in_flight_max: usize,
-    /// Clients, and behind them echoes that follow.
+    /// Client connections, then follower connections.
     connections: Vec<EchoConnection>,
     clients: usize,
-    /// Whose requests were looked for last, when a group had gone.
+    /// The client most recently checked for pending requests after a group was submitted.
     last_served: usize,
     gathering: Group,
-    /// Being written, or not answered yet. Oldest first; the token of a group is its place plus the number of the oldest.
+    /// Groups being written or awaiting responses, oldest first. A group's token is its index plus the oldest group's number.
     in_flight: VecDeque<Group>,
     oldest_in_flight: u32,
     spare: Vec<Group>,
@@ -164,11 +165,11 @@ struct Echo {
 
 struct EchoConnection {
     socket: TcpStream,
-    /// Received bytes that are no whole request yet, or that no group had room for.
+    /// Received bytes that do not yet form a whole request, or that did not fit in a group.
     pending: Vec<u8>,
-    /// To be sent: answers, or requests where it is an echo that follows.
+    /// Bytes to send: responses to a client, or forwarded requests to a follower.
     answers: Vec<u8>,
-    /// Bytes of answers that an echo that follows has given.
+    /// Response bytes received from a follower.
     answered_bytes: usize,
     sending: bool,
     receiving: bool,
@@ -181,9 +182,9 @@ struct Group {
     filled: usize,
     answers: Vec<(usize, [u8; ANSWER_BYTES])>,
     durable: bool,
-    /// All requests up to its last.
+    /// Total number of requests up to and including this group.
     requests: u64,
-    /// Its clients have been answered.
+    /// Whether the responses have been queued.
     answered: bool,
 }
 
@@ -280,7 +281,7 @@ impl Echo {
                     self.gather(index)
                 }
             }
-            // Without those that follow there is nothing to be measured.
+            // Losing a follower invalidates the measurement.
             Ok(None) if index >= self.clients => {
                 Err(LimitError::io("following the durable echo")(io::ErrorKind::UnexpectedEof.into()))
             }
@@ -311,7 +312,7 @@ impl Echo {
                 connection.answers = bytes;
                 self.send(index)
             }
-            // A client that is gone needs no answers.
+            // The client has disconnected and needs no responses.
             Err(error)
                 if matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset) =>
             {
@@ -338,7 +339,7 @@ impl Echo {
         self.answer()
     }
 
-    /// Answers what can be answered, and uses the groups again that are over.
+    /// Responds to committed requests and recycles finished groups.
     fn answer(&mut self) -> Result<(), LimitError> {
         self.answer_committed()?;
         while self.in_flight.front().is_some_and(|group| group.durable && group.answered) {
@@ -350,7 +351,7 @@ impl Echo {
         Ok(())
     }
 
-    /// Whether a majority of this echo and those that follow has a group on disk.
+    /// Returns whether a majority of the leader and its followers has the group on disk.
     fn is_committed(&self, group: &Group) -> bool {
         let followers = &self.connections[self.clients..];
         let has_it =
@@ -359,7 +360,7 @@ impl Echo {
         copies * 2 > 1 + followers.len()
     }
 
-    /// Answers the requests of groups that are committed, in their order.
+    /// Responds to the requests of committed groups, in order.
     fn answer_committed(&mut self) -> Result<(), LimitError> {
         for place in 0..self.in_flight.len() {
             if self.in_flight[place].answered {
@@ -378,7 +379,7 @@ impl Echo {
         Ok(())
     }
 
-    /// Moves whole requests of a connection into the group being gathered; receives more if all found room.
+    /// Moves a connection's complete requests into the open group, and receives more if they all fit.
     fn gather(&mut self, index: usize) -> Result<(), LimitError> {
         let connection = &mut self.connections[index];
         let mut taken = 0;
@@ -393,13 +394,13 @@ impl Echo {
         if connection.pending.len() < self.payload_bytes { self.receive(index) } else { Ok(()) }
     }
 
-    /// Whether fewer than K groups are being written. One that waits for an earlier one counts, as with the broker.
+    /// Returns whether fewer than K groups are being written. As in the broker, a group waiting for an earlier one counts.
     fn may_write(&self) -> bool {
         let written = self.in_flight.iter().take_while(|group| group.durable).count();
         self.in_flight.len() - written < self.groups_in_flight_max && !self.spare.is_empty()
     }
 
-    /// Sends groups on their way while fewer than K are.
+    /// Submits groups while fewer than K are in flight.
     fn write_groups(&mut self) -> Result<(), LimitError> {
         while self.gathering.filled > 0 && self.may_write() {
             let next = self.spare.pop().expect("there is a spare group to gather in");
@@ -424,7 +425,7 @@ impl Echo {
                 if self.gathering.filled + self.payload_bytes > self.group_bytes_max {
                     break;
                 }
-                // In turn, or with large requests the last ones would never have one.
+                // Round-robin, or with large requests the last clients would starve.
                 self.last_served = (self.last_served + 1) % self.clients;
                 if self.connections[self.last_served].pending.len() >= self.payload_bytes {
                     self.gather(self.last_served)?;
@@ -486,7 +487,7 @@ impl Group {
         self.answers.push((connection, *answer));
     }
 
-    /// Bytes that its write has: whole blocks.
+    /// Returns the length of the group's write, rounded up to whole blocks.
     fn length(&self) -> usize {
         self.filled.next_multiple_of(BLOCK_BYTES)
     }

@@ -1,5 +1,5 @@
-//! The bare durable echo as a target like any other: what a load costs here when nothing is done but the writing. With several
-//! copies of each record it is the bare replicated echo.
+//! Exposes the bare durable echo as a regular target, showing what a load costs when the only work is writing it. With several replicas it
+//! is the bare replicated echo.
 
 use std::collections::VecDeque;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -17,22 +17,22 @@ use crate::target::{
 
 /// Length of the longest request.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
-/// Each copy is a thread and a file.
+/// Each replica needs a thread and a file.
 const REPLICAS_MAX: u16 = 5;
 
 /// A running echo with a connection for each producer of a scenario.
 pub(crate) struct EchoTarget {
     broker: Broker,
     payload_bytes: usize,
-    /// Connections that no producer has yet.
+    /// Connections not yet assigned to a producer.
     sockets: Vec<TcpStream>,
     server: Option<EchoServer>,
-    /// Echoes that follow the server; they end with it.
+    /// The followers, which exit when the leader does.
     following: Vec<EchoServer>,
 }
 
 impl EchoTarget {
-    /// Refuses a scenario that the echo cannot do, and options that make no sense.
+    /// Rejects invalid options and scenarios that the echo does not support.
     ///
     /// # Errors
     /// [`LimitError::Option`].
@@ -71,11 +71,11 @@ impl EchoTarget {
         }
     }
 
-    /// Starts an echo on the disk of `options`' directory, as its options say, or one for each copy of a record. Its requests are as
-    /// long as a full one of `scenario` is in the mean.
+    /// Starts one echo per replica on the disk of the directory in `options`. The request size is the mean size of a full request in
+    /// `scenario`.
     ///
     /// # Errors
-    /// A filesystem without direct IO or durability, and those of [`check`](Self::check).
+    /// Fails if the filesystem lacks direct IO or durability, or if [`check`](Self::check) fails.
     pub(crate) fn start(options: &LimitOptions, scenario: &Scenario) -> Result<Self, LimitError> {
         Self::check(options, scenario)?;
         let copies = scenario.replicas.unwrap_or(1);
@@ -92,7 +92,7 @@ impl EchoTarget {
         Ok(Self::of(started, Vec::new(), settings))
     }
 
-    /// An echo that runs, with its clients' sockets, and those that follow it.
+    /// Wraps a running echo, its client sockets and its followers.
     pub(super) fn of(
         (server, sockets): (EchoServer, Vec<TcpStream>),
         following: Vec<EchoServer>,
@@ -103,25 +103,25 @@ impl EchoTarget {
         Self { broker, payload_bytes: settings.payload_bytes, sockets, server: Some(server), following }
     }
 
-    /// A connection to produce on.
+    /// Takes an unused producer connection.
     pub(super) fn take_producer(&mut self) -> Option<Link<dyn Producer>> {
         let protocol: Box<dyn Producer> =
             Box::new(EchoProducer { payload_bytes: self.payload_bytes, waiting: VecDeque::new() });
         self.sockets.pop().map(|socket| Link { socket: socket.into(), protocol })
     }
 
-    /// Waits for the end of the server, which comes when all connections are closed.
+    /// Waits for the server to exit, which happens when all connections are closed.
     pub(super) fn join(&mut self) -> Result<EchoServed, LimitError> {
         self.sockets.clear();
         let served = self.server.take().map_or(Ok(EchoServed::default()), EchoServer::join);
         let followed: Result<Vec<EchoServed>, LimitError> =
             self.following.drain(..).map(EchoServer::join).collect();
-        // What went wrong with the first explains what the others say.
+        // Report the leader's error first: it explains the followers' errors.
         let served = served?;
         followed.map(|_| served)
     }
 
-    /// How to name it in a result.
+    /// Returns the URL that identifies the echo in a result.
     pub(crate) fn url(directory: &Path) -> String {
         format!("echo:{}", directory.display())
     }
@@ -138,7 +138,7 @@ fn settings(options: &LimitOptions, scenario: &Scenario) -> EchoSettings {
     }
 }
 
-/// A full request in the mean; an answer repeats the start of its request, so none is shorter.
+/// Returns the mean size of a full request, but at least the size of a response, which repeats the request's start.
 fn payload_bytes(scenario: &Scenario) -> usize {
     let request_bytes = scenario.record_bytes.mean() * f64::from(scenario.batch_records);
     (request_bytes.round() as usize).max(ANSWER_BYTES)
@@ -154,7 +154,7 @@ impl Target for EchoTarget {
     }
 
     fn create_topic(&mut self, _name: &str, partitions: u32) -> Result<Vec<SocketAddr>, TargetError> {
-        // Its connections are there already; the address stands for all of them.
+        // The connections already exist; this placeholder address represents all of them.
         Ok(vec![SocketAddr::from((Ipv4Addr::LOCALHOST, 0)); partitions as usize])
     }
 
@@ -187,10 +187,10 @@ impl Target for EchoTarget {
     }
 }
 
-/// Requests of one length, answers of 64 bytes that repeat their beginning.
+/// Sends fixed-length requests and expects 64-byte responses that repeat their start.
 struct EchoProducer {
     payload_bytes: usize,
-    /// Number and beginning of each unanswered request, oldest first.
+    /// Number and first bytes of each outstanding request, oldest first.
     waiting: VecDeque<(u32, [u8; ANSWER_BYTES])>,
 }
 

@@ -1,4 +1,4 @@
-//! Probes without io_uring: sockets are tried at once and waited for with epoll, and threads write to the disk.
+//! Probe IO without io_uring: sockets are tried immediately and then polled with epoll, and worker threads do the disk IO.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -21,32 +21,32 @@ use super::probe_file::{ProbeFile, read_at, write_synced_at};
 use crate::clock::Stopwatch;
 use crate::events;
 
-/// Events taken at a time.
+/// Maximum events per wait.
 const EVENTS_MAX: usize = 256;
-/// Under this number epoll tells that a thread has done something.
+/// The epoll token that signals a completion from a disk thread.
 const THREADS: u64 = u64::MAX;
 
-/// One thread's epoll, and the threads that wait for the disk in its place.
+/// One thread's epoll instance, and the worker threads that block on the disk for it.
 pub(super) struct ProbeEpoll {
     poller: OwnedFd,
     events: Vec<epoll::Event>,
     spin: Option<Duration>,
     /// By token.
     sockets: BTreeMap<u32, Socket>,
-    /// Tokens of sockets that may go on.
+    /// Tokens of sockets that may be able to make progress.
     due: VecDeque<u32>,
     buffers: Vec<Vec<u8>>,
     free_buffers: Vec<u16>,
     disk: DiskThreads,
 }
 
-/// A socket, and what is under way on it.
+/// A socket and its pending operations.
 struct Socket {
-    /// Kept open for what is under way when its owner closes it.
+    /// A duplicate descriptor, so that pending operations survive the owner closing the socket.
     descriptor: OwnedFd,
     may_receive: bool,
     may_send: bool,
-    /// The other side sends nothing more, so that no event follows the last bytes.
+    /// The peer has stopped sending, so no further event will follow the last bytes.
     is_half_closed: bool,
     is_receiving: bool,
     sending: Option<Vec<u8>>,
@@ -70,7 +70,7 @@ impl ProbeEpoll {
         })
     }
 
-    /// The socket of that token, which is registered when it is seen first.
+    /// Returns the socket for `token`, registering it on first use.
     fn socket(&mut self, descriptor: BorrowedFd<'_>, token: u32) -> io::Result<&mut Socket> {
         if !self.sockets.contains_key(&token) {
             use epoll::EventFlags;
@@ -90,7 +90,7 @@ impl ProbeEpoll {
         Ok(self.sockets.get_mut(&token).expect("it is there by now"))
     }
 
-    /// Does what can be done without waiting.
+    /// Performs all operations that can complete without blocking.
     fn advance(&mut self, completions: &mut Vec<Completion>) {
         while let Some(token) = self.due.pop_front() {
             let socket = self.sockets.get_mut(&token).expect("only known ones are due");
@@ -113,7 +113,7 @@ impl ProbeEpoll {
         self.disk.reap(completions);
     }
 
-    /// Waits for events, for as long as `timeout` says.
+    /// Waits for events, up to `timeout`.
     fn wait(&mut self, timeout: Option<Duration>) -> io::Result<()> {
         self.events.clear();
         events::wait(&self.poller, &mut self.events, timeout)?;
@@ -133,7 +133,7 @@ impl ProbeEpoll {
 }
 
 impl Socket {
-    /// None where it has to wait.
+    /// Tries to receive. Returns `None` if the socket would block.
     fn try_receive(&mut self, buffer: &mut [u8]) -> Option<io::Result<usize>> {
         let room = buffer.len();
         let received = match recv(&self.descriptor, buffer, RecvFlags::DONTWAIT) {
@@ -144,13 +144,13 @@ impl Socket {
             Ok((length, _)) => Ok(length),
             Err(error) => Err(error.into()),
         };
-        // Less than there was room for is all that there was.
+        // A short read means that the socket is drained.
         self.may_receive = self.is_half_closed || !matches!(received, Ok(length) if length < room);
         self.is_receiving = false;
         Some(received)
     }
 
-    /// None where there is nothing to be sent, or it has to wait.
+    /// Tries to send. Returns `None` if there is nothing to send or the socket would block.
     fn try_send(&mut self) -> Option<(Vec<u8>, io::Result<usize>)> {
         let bytes = self.sending.as_ref().filter(|_| self.may_send)?;
         let sent = match send(&self.descriptor, bytes, SendFlags::DONTWAIT | SendFlags::NOSIGNAL) {
@@ -222,26 +222,26 @@ impl Carrier for ProbeEpoll {
     }
 }
 
-/// A read or a write for a thread, with its memory.
+/// A read or write for a disk thread, with its buffer.
 struct Job {
     file: Arc<OwnedFd>,
     buffer: AlignedBuffer,
     offset: u64,
     token: u32,
-    /// How much of the buffer is written, synced; `None` reads all of it.
+    /// Number of bytes to write and sync; `None` to read the whole buffer.
     written: Option<usize>,
 }
 
-/// Threads that each wait for one read or write at a time. They end with this.
+/// Worker threads that each perform one blocking read or write at a time. They exit when this is dropped.
 struct DiskThreads {
     threads: Vec<Sender<Job>>,
-    /// Those that have nothing to do; the one that had last is still awake.
+    /// Idle threads, used as a stack because the most recently used one is still awake.
     idle: Vec<usize>,
     results: Receiver<(usize, Completion)>,
     sender: Sender<(usize, Completion)>,
-    /// Rises with every result.
+    /// An eventfd that is incremented for every result.
     done: Arc<OwnedFd>,
-    /// Those of the whole process: the thread that waits may be pinned, and they must not wait for it.
+    /// The CPUs of the whole process. The calling thread may be pinned, and the workers must not compete for its CPU.
     cores: Option<CpuSet>,
 }
 
@@ -261,19 +261,19 @@ impl DiskThreads {
         self.threads[thread].send(job).map_err(|_| io::Error::other("a thread for the disk has ended"))
     }
 
-    /// One more: there are as many as there were operations at once.
+    /// Spawns another thread. The pool grows to the peak number of concurrent operations.
     fn spawn(&mut self) -> io::Result<usize> {
         let (sender, jobs) = channel::<Job>();
         let (number, results, done) = (self.threads.len(), self.sender.clone(), Arc::clone(&self.done));
         let cores = self.cores;
         let work = move || {
-            // Where that is refused they are slower, as the broker's are.
+            // If this fails, the threads are merely slower, as the broker's would be.
             let _ = cores.map(|cores| sched_setaffinity(None, &cores));
             for job in jobs {
                 if results.send((number, job.run())).is_err() {
                     break;
                 }
-                // A counter that is full has not been looked at, and needs no more.
+                // If the counter is full, a wakeup is already pending.
                 let _ = rustix::io::write(&*done, &1_u64.to_ne_bytes());
             }
         };

@@ -1,4 +1,4 @@
-//! Why the limit could not be measured.
+//! Errors from measuring the physical limit.
 
 use std::fmt;
 use std::io;
@@ -6,14 +6,14 @@ use std::path::PathBuf;
 
 use crate::client_loop::LoopError;
 
-/// Why the limit could not be measured.
+/// The reason that the limit could not be measured.
 #[derive(Debug)]
 pub enum LimitError {
-    /// An option that makes no sense; says which and what it may be.
+    /// An option is invalid.
     Option {
-        /// The option.
+        /// The option's name.
         name: &'static str,
-        /// What it has to be.
+        /// The allowed values.
         wanted: &'static str,
     },
     /// The directory's filesystem keeps nothing after power loss, so there is no durable write to measure.
@@ -23,34 +23,34 @@ pub enum LimitError {
         /// Its filesystem.
         filesystem: String,
     },
-    /// The directory's filesystem does not do direct IO.
+    /// The directory's filesystem does not support direct IO.
     NoDirectIo {
         /// The directory.
         directory: PathBuf,
         /// Its filesystem.
         filesystem: String,
     },
-    /// The kernel refuses io_uring, or epoll and threads where that was chosen.
+    /// The selected driver (io_uring, or epoll and threads) could not be set up.
     NoRing(io::Error),
     /// Reading or writing the probe file failed.
     File {
-        /// What was being done.
+        /// The operation in progress.
         during: &'static str,
-        /// Where the file was.
+        /// The probe file's directory.
         directory: PathBuf,
-        /// The kernel's answer.
+        /// The OS error.
         error: io::Error,
     },
     /// Another system call failed.
     Io {
-        /// What was being done.
+        /// The operation in progress.
         during: &'static str,
-        /// The kernel's answer.
+        /// The OS error.
         error: io::Error,
     },
     /// The client of the echo failed.
     Client(LoopError),
-    /// Requests that the echo never answered.
+    /// The echo never responded to this many requests.
     Unanswered(u64),
 }
 

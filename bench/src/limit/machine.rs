@@ -1,4 +1,4 @@
-//! What the machine does without a disk: loopback round trips, copies, checksums.
+//! Measurements that do not involve the disk: loopback round trips, memory copies and checksums.
 
 use std::hint::black_box;
 use std::io::{self, Read, Write};
@@ -14,26 +14,26 @@ use crate::figures::rounded;
 use crate::latency::{Latencies, LatencySummary};
 
 const ROUND_TRIP_BYTES: usize = 512;
-/// About what a batched produce request or a fetch answer has.
+/// Roughly the size of a batched produce request or a fetch response.
 const STREAM_BYTES: usize = 64 * 1024;
-/// Larger than the caches that one core has to itself, so that copies come from memory.
+/// Larger than a core's private caches, so that copies read from main memory.
 const COPY_BYTES: usize = 16 * 1024 * 1024;
 /// About a large produce batch; it stays in cache, as a batch that was just received does.
 const CHECKSUM_BYTES: usize = 256 * 1024;
 
-/// Network stack, memory and processor.
+/// Measurements of the network stack, memory and CPU.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct MachineReport {
-    /// 512 bytes over loopback TCP and back, both sides blocking.
+    /// Round trip of 512 bytes over loopback TCP, with blocking IO on both sides.
     pub loopback_round_trip_512: LatencySummary,
-    /// 64 KiB after another over loopback TCP one way, in thousands of millions of bytes a second.
+    /// One-way loopback TCP throughput with 64 KiB writes, in GB/s (10^9 bytes).
     #[serde(default)]
     pub loopback_gigabytes_per_second: f64,
-    /// Copying 16 MiB, in thousands of millions of bytes copied a second.
+    /// Throughput of copying 16 MiB, in GB/s.
     pub copy_gigabytes_per_second: f64,
-    /// CRC-32C of 256 KiB, in thousands of millions of bytes a second.
+    /// Throughput of CRC-32C over 256 KiB, in GB/s.
     pub crc32c_gigabytes_per_second: f64,
-    /// What a broker spends on checking batches.
+    /// The cost of validating batches.
     #[serde(default)]
     pub batch_checks: Vec<BatchCheckReport>,
 }
@@ -65,7 +65,7 @@ pub(super) fn loopback_gigabytes_per_second(duration: Duration) -> Result<f64, L
         drop(client);
         let received = reader.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         sent.map_err(LimitError::io(during))?;
-        // What was received, over the time until it was.
+        // Count the bytes received, over the time until the last one arrived.
         Ok(rounded(received.map_err(LimitError::io(during))? as f64 / began.seconds() / 1e9))
     })
 }
@@ -130,7 +130,7 @@ fn echo_until_closed(mut server: TcpStream) -> io::Result<()> {
 }
 
 fn gigabytes_per_second(bytes: usize, duration: Duration, mut work: impl FnMut()) -> f64 {
-    // The first turn pays for page faults and cold caches.
+    // The first iteration pays for page faults and cold caches.
     work();
     let began = Stopwatch::start();
     let mut turns = 0;

@@ -1,7 +1,7 @@
-//! The physical limit of this host: what a durable broker could reach here if it did nothing but its job.
+//! Measures the physical limit of this host: what a durable broker with no overhead could achieve on it.
 //!
-//! A bare durable echo (receive, synced group write, answer), alone and as the first of three, the disk, the loopback and the
-//! memory behind it. The broker's figures are read as ratios to these, taken in the same run on the same machine.
+//! Covers a bare durable echo (receive, synced group write, respond), alone and as the leader of three replicas, and the underlying disk,
+//! loopback and memory. The broker's figures are reported as ratios to these, measured in the same run on the same machine.
 
 mod aligned;
 mod batches;
@@ -44,7 +44,7 @@ use probe_file::ProbeFile;
 pub use report::{ClosedLoopReport, EchoReport, LightLoadReport, LimitReport};
 pub use synced_writes::SyncedWrites;
 
-/// How long answers may take after the last request.
+/// How long to wait for responses after the last request.
 const DRAIN: Duration = Duration::from_secs(1);
 const CONNECTIONS_MAX: u32 = 2_048;
 const GROUPS_IN_FLIGHT_MAX: usize = 16;
@@ -55,30 +55,30 @@ const FILE_BYTES_MAX: u64 = 1 << 30;
 /// What to measure. The whole run ends within 30 s.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LimitOptions {
-    /// What carries out the IO.
+    /// The IO driver.
     pub driver: Driver,
     /// Where the probe file is written; the directory that the broker would use.
     pub directory: PathBuf,
-    /// Time for all measurements together, without preparing the file; at most 27 s.
+    /// Total time for all measurements, excluding file preparation; at most 27 s.
     pub budget: Duration,
-    /// Also measure an echo whose server looks for work that long before it sleeps.
+    /// Also measure an echo whose server polls for work this long before it sleeps.
     pub spin: Option<Duration>,
     /// Concurrent connections of the closed loops, 1 to 2,048 each.
     pub connections: Vec<u32>,
     /// Length of a request, 64 bytes to 256 KiB.
     pub payload_bytes: usize,
-    /// Pace of the light load: an open loop over one connection.
+    /// Request rate of the light load, an open loop over one connection.
     pub light_requests_per_second: f64,
     /// Group writes that the echo keeps in flight, 1 to 16.
     pub groups_in_flight: usize,
     /// Length of the probe file, in whole MiB, 8 MiB to 1 GiB.
     pub file_bytes: u64,
-    /// Processor that the echo's server is pinned to, as a shard of the broker is; `None`: wherever the kernel likes.
+    /// CPU that the echo server is pinned to, like a broker shard; `None` for no pinning.
     pub cpu: Option<usize>,
 }
 
 impl LimitOptions {
-    /// The measure that brokers are compared with, in `directory`, on io_uring where it can be had.
+    /// Returns the standard options for comparing brokers, in `directory`, using io_uring if available.
     pub fn new(directory: PathBuf) -> Self {
         Self {
             driver: Driver::of_host(),
@@ -128,39 +128,38 @@ impl LimitOptions {
     }
 }
 
-/// Shard 0 of a broker runs there, too.
+/// Returns the first allowed CPU, which is also where a broker's shard 0 runs.
 fn first_allowed_cpu() -> Option<usize> {
     let allowed = rustix::thread::sched_getaffinity(None).ok()?;
     (0..CpuSet::MAX_CPU).find(|&cpu| allowed.is_set(cpu))
 }
 
-/// Where a run is.
+/// Progress of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// What begins now.
+    /// Description of the step that is starting.
     pub step: String,
-    /// Which step that is, from 1.
+    /// The step's number, starting at 1.
     pub number: usize,
-    /// How many there are.
+    /// Total number of steps.
     pub steps: usize,
 }
 
-/// How long a synced write of 4 KiB to a disk takes a broker here, one at a time: the floor of every acknowledgement
-/// there. Takes `duration` and a little.
+/// Measures the latency of synced 4 KiB writes issued one at a time, the lower bound for any acknowledgement on this disk. Takes slightly
+/// longer than `duration`.
 ///
 /// # Errors
-/// A filesystem without direct IO or durability, a failing system call.
+/// Fails if the filesystem lacks direct IO or durability, or if a system call fails.
 pub fn synced_write_latency(directory: &Path, duration: Duration) -> Result<LatencySummary, LimitError> {
-    /// As small as probe files may be, so that making one takes little time.
+    /// The minimum probe file size, so that creating it is fast.
     const FILE_BYTES: u64 = 8 << 20;
     disk::write_latency(Driver::of_host(), &ProbeFile::create(directory, FILE_BYTES)?, duration)
 }
 
-/// Measures this host. Prints nothing; `progress` hears of every step as it begins.
+/// Measures this host. Prints nothing; `progress` is called at the start of each step.
 ///
 /// # Errors
-/// Options that make no sense, a filesystem without direct IO or durability, a failing system call, an echo that lost
-/// requests.
+/// Fails if the options are invalid, the filesystem lacks direct IO or durability, a system call fails, or the echo loses requests.
 pub fn run(options: &LimitOptions, progress: &mut dyn FnMut(Progress)) -> Result<LimitReport, LimitError> {
     options.check()?;
     let host = Host::describe(&options.directory);
@@ -204,7 +203,7 @@ pub fn run(options: &LimitOptions, progress: &mut dyn FnMut(Progress)) -> Result
     })
 }
 
-/// What the bare durable echo alone does for so many `connections`, each with one request in flight.
+/// Measures the unreplicated bare durable echo with `connections` connections, each with one request in flight.
 ///
 /// # Errors
 /// As [`run`].
@@ -218,7 +217,7 @@ pub fn measure_closed_loop(
     closed_loop(options, options.spin, &file, connections, duration)
 }
 
-/// The ways of waiting that are measured.
+/// Returns the wait strategies to measure.
 fn waits(options: &LimitOptions, host: &Host, notes: &mut Vec<String>) -> Vec<Option<Duration>> {
     let mut waits = vec![None];
     if options.spin.is_some() {
@@ -274,7 +273,7 @@ fn measure_disk(
     Ok(DiskReport { ring_write_4k, blocking_write_4k, streams })
 }
 
-/// Half of the time for the light load, whose tail needs samples; the rest shared by the closed loops.
+/// Measures one echo. The light load gets half of the time because its tail needs samples; the closed loops share the rest.
 fn measure_echo(
     options: &LimitOptions,
     spin: Option<Duration>,
@@ -314,7 +313,7 @@ fn closed_loop(
     Ok(ClosedLoopReport::new(connections, &ledger, served))
 }
 
-/// Puts the load of `scenario` on an echo for `duration`, a tenth of it to warm up.
+/// Runs `scenario` against an echo for `duration`, a tenth of which is warm-up.
 fn run_echo(
     options: &LimitOptions,
     spin: Option<Duration>,
@@ -325,7 +324,7 @@ fn run_echo(
     run_on(options, spin, scenario, duration, |settings| EchoTarget::start_on(file.try_clone()?, settings))
 }
 
-/// The same on an echo that is started by `start`.
+/// Like `run_echo`, but `start` creates the echo.
 fn run_on(
     options: &LimitOptions,
     spin: Option<Duration>,

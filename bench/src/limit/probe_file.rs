@@ -1,4 +1,4 @@
-//! The file that the probes write: preallocated, zero-written, O_DIRECT, and without a name from its first moment.
+//! The file that the probes write: preallocated, zero-filled, opened with O_DIRECT, and unlinked right after creation.
 
 use std::fs::File;
 use std::io::{self, IoSlice};
@@ -15,14 +15,14 @@ use super::error::LimitError;
 use crate::host::Mount;
 
 const ZERO_BYTES: usize = 1024 * 1024;
-/// How the file is called for the moment in which it has a name.
+/// Prefix of the file's name until it is unlinked.
 pub(super) const NAME_PREFIX: &str = ".ringmain-limit-";
-/// Tells the files of one process apart.
+/// Counter that distinguishes the files of one process.
 static FILES: AtomicU32 = AtomicU32::new(0);
-/// Filesystems in memory: they take the write and the sync, and keep nothing.
+/// In-memory filesystems, which accept writes and syncs but persist nothing.
 const VOLATILE_FILESYSTEMS: [&str; 2] = ["tmpfs", "ramfs"];
 
-/// Zeroes on disk, to be overwritten as the broker's log is. Nothing of it is left when the process is gone.
+/// A zero-filled file that is overwritten like the broker's log. It disappears when the process exits.
 #[derive(Debug)]
 pub(super) struct ProbeFile {
     file: Arc<OwnedFd>,
@@ -31,7 +31,7 @@ pub(super) struct ProbeFile {
 }
 
 impl ProbeFile {
-    /// Writes `length` bytes of zeroes, synced, to a file in `directory` that has no name any more.
+    /// Creates an unlinked file in `directory`, fills it with `length` zero bytes and syncs it.
     pub(super) fn create(directory: &Path, length: u64) -> Result<Self, LimitError> {
         let filesystem = Mount::of(directory).map_or_else(|_| "unknown".to_owned(), |mount| mount.filesystem);
         if VOLATILE_FILESYSTEMS.contains(&filesystem.as_str()) {
@@ -49,7 +49,7 @@ impl ProbeFile {
         self.file.as_fd()
     }
 
-    /// The same for a thread that may outlive this.
+    /// Returns a shared descriptor for a thread that may outlive this value.
     pub(super) fn shared(&self) -> Arc<OwnedFd> {
         Arc::clone(&self.file)
     }
@@ -58,13 +58,13 @@ impl ProbeFile {
         self.length
     }
 
-    /// Where the next sequential transfer of `length` bytes goes when the last one ended at `position`: there, or at
-    /// the start when the file ends before it would.
+    /// Returns the offset for the next sequential transfer of `length` bytes: `position`, or 0 if the transfer would pass the end of the
+    /// file.
     pub(super) fn place(&self, position: u64, length: usize) -> u64 {
         if position + length as u64 > self.length { 0 } else { position }
     }
 
-    /// Names the file in an error.
+    /// Returns a function that adds the operation and directory to an IO error.
     pub(super) fn error(&self, during: &'static str) -> impl FnOnce(io::Error) -> LimitError {
         file_error(during, &self.directory)
     }
@@ -81,7 +81,7 @@ fn open_unlinked(directory: &Path) -> Result<OwnedFd, Errno> {
     let path = directory.join(format!("{NAME_PREFIX}{}-{number}", std::process::id()));
     let flags = OFlags::CREATE | OFlags::EXCL | OFlags::RDWR | OFlags::DIRECT | OFlags::CLOEXEC;
     let opened = rustix::fs::open(&path, flags, Mode::RUSR | Mode::WUSR);
-    // Also after a failure: some filesystems create the file before they refuse O_DIRECT.
+    // Unlink after a failure too: some filesystems create the file before they reject O_DIRECT.
     if !matches!(opened, Err(Errno::EXIST)) {
         match rustix::fs::unlink(&path) {
             Ok(()) | Err(Errno::NOENT) => {}
@@ -114,7 +114,7 @@ pub(super) fn write_at(
     if written == bytes.len() { Ok(()) } else { Err(io::ErrorKind::WriteZero.into()) }
 }
 
-/// The same, durable when it returns, also where the kernel or the filesystem has no synced write.
+/// Writes all of `bytes` durably. Falls back to `fdatasync` if the kernel or filesystem has no synced writes.
 pub(super) fn write_synced_at(file: BorrowedFd<'_>, bytes: &[u8], position: u64) -> io::Result<()> {
     match write_at(file, bytes, position, ReadWriteFlags::DSYNC) {
         Err(error) if lacks_synced_writes(&error) => {
@@ -130,7 +130,7 @@ fn lacks_synced_writes(error: &io::Error) -> bool {
     lacks.iter().any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
 }
 
-/// A blocking read of as much as `bytes` has room for.
+/// A blocking read of up to `bytes.len()` bytes.
 pub(super) fn read_at(file: BorrowedFd<'_>, bytes: &mut [u8], position: u64) -> io::Result<usize> {
     Ok(rustix::io::pread(file, bytes, position)?)
 }

@@ -1,5 +1,5 @@
-//! The bare replicated echo: three threads with a file each. The first writes and forwards, a majority has it on disk, the first
-//! replies. What three nodes on this host cannot beat.
+//! The bare replicated echo: three threads with one file each. The leader writes and forwards each request, and responds once a majority
+//! has it on disk. No three nodes on this host can be faster.
 
 use std::time::Duration;
 
@@ -11,11 +11,11 @@ use super::{EchoTarget, LimitOptions, Steps, run_on};
 use crate::ledger::Ledger;
 use crate::scenario::Scenario;
 
-/// How it is told from echoes that are alone, where a report says how the server waits.
+/// The value of a report's `waiting` field that identifies the replicated echo.
 pub(super) const REPLICATED: &str = "replicated";
 
-/// Half of the time for the light load, whose tail needs samples; the rest shared by the closed loops. `file` is the first of
-/// three.
+/// Measures the replicated echo. The light load gets half of the time because its tail needs samples; the closed loops share the rest.
+/// `file` is the first of three.
 pub(super) fn measure(
     options: &LimitOptions,
     file: ProbeFile,
@@ -40,9 +40,9 @@ pub(super) fn measure(
     Ok(EchoReport { waiting: REPLICATED.to_owned(), spin_us: None, light_load, closed_loops })
 }
 
-/// Starts an echo for each of `files`. The first has the clients, the others follow it.
+/// Starts one echo per file. The first is the leader and serves the clients; the others are followers.
 pub(super) fn start(files: &[ProbeFile], settings: EchoSettings) -> Result<EchoTarget, LimitError> {
-    // The nodes of a small host share its processors as the kernel likes.
+    // No pinning or spinning: on a small host, the kernel schedules the nodes across shared CPUs.
     let settings = EchoSettings { spin: None, cpu: None, ..settings };
     let (first, others) = files.split_first().expect("there is one copy at least");
     let (mut following, mut sockets) = (Vec::new(), Vec::new());
@@ -56,7 +56,7 @@ pub(super) fn start(files: &[ProbeFile], settings: EchoSettings) -> Result<EchoT
     Ok(EchoTarget::of(leading, following, settings))
 }
 
-/// Puts a load on three echoes, of which the first has the clients.
+/// Runs a load against a leader with two followers.
 fn run_replicated(
     options: &LimitOptions,
     files: &[ProbeFile; 3],
@@ -85,7 +85,7 @@ mod tests {
     };
 
     fn file() -> ProbeFile {
-        // Where the test itself lies, because the system's temporary directory may be in memory.
+        // Use the test binary's directory, because the system's temporary directory may be in memory.
         let directory = std::env::current_exe().unwrap().parent().unwrap().to_owned();
         ProbeFile::create(&directory, 8 << 20).unwrap()
     }

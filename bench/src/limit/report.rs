@@ -1,4 +1,4 @@
-//! What the limit is, for machines (serde) and for people.
+//! The physical limit report, as serializable data and as text.
 
 use std::fmt::{self, Write};
 
@@ -12,22 +12,22 @@ use crate::host::Host;
 use crate::latency::LatencySummary;
 use crate::ledger::Ledger;
 
-/// Above this, others had so much of the processor that the figures say little.
+/// If more than this fraction of a core was stolen, the figures are unreliable.
 const STOLEN_CORES_MAX: f64 = 0.12;
 
 /// The physical limit of a host.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LimitReport {
-    /// Version of Ringmain that measured.
+    /// Version of Ringmain that took the measurements.
     pub version: String,
-    /// What carried out the IO.
+    /// The IO driver used.
     #[serde(default)]
     pub driver: Driver,
     /// The machine.
     pub host: Host,
     /// The directory whose disk was measured.
     pub directory: String,
-    /// What an answer of the echo means.
+    /// The durability that a response from the echo guarantees.
     pub durability: String,
     /// Length of a request of the echo.
     pub payload_bytes: usize,
@@ -41,23 +41,23 @@ pub struct LimitReport {
     pub stolen_cores: f64,
     /// How long the run took.
     pub elapsed_seconds: f64,
-    /// The bare durable echo, one for each way of waiting.
+    /// Results of the bare durable echo, one per wait strategy.
     pub echoes: Vec<EchoReport>,
     /// The disk alone.
     pub disk: DiskReport,
     /// Network stack, memory and processor alone.
     pub machine: MachineReport,
-    /// What a reader should know besides.
+    /// Additional notes for the reader.
     pub notes: Vec<String>,
 }
 
-/// The bare durable echo with one way of waiting.
+/// Results of the bare durable echo with one wait strategy.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct EchoReport {
-    /// `parked`: the server sleeps in the kernel; `spinning`: it looks for work before; `replicated`: three that sleep, of which
-    /// two have a request on disk when it is answered.
+    /// `parked`: the server sleeps in the kernel; `spinning`: it polls before sleeping; `replicated`: three parked servers, two of which
+    /// have a request on disk before the response is sent.
     pub waiting: String,
-    /// For how long, in microseconds.
+    /// How long the server polls, in microseconds.
     pub spin_us: Option<f64>,
     /// One connection on a fixed schedule.
     pub light_load: LightLoadReport,
@@ -68,28 +68,28 @@ pub struct EchoReport {
 /// An open loop over one connection.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LightLoadReport {
-    /// The schedule.
+    /// The scheduled request rate.
     pub requests_per_second: f64,
-    /// From when a request was due to its answer.
+    /// Time from when a request was due until its response.
     pub latency: LatencySummary,
-    /// How late the client itself was: part of the latency.
+    /// The client's own delay, which is included in the latency.
     pub lateness: LatencySummary,
-    /// The client was later than half of the median latency, or always busy: the figures are more its own than the server's.
+    /// The client's delay exceeded half of the median latency, or it was always busy: the figures reflect the client more than the server.
     pub generator_bound: bool,
 }
 
 /// A closed loop: connections with one request in flight each.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ClosedLoopReport {
-    /// How many.
+    /// Number of connections.
     pub connections: u32,
-    /// All connections together.
+    /// Total throughput of all connections.
     pub requests_per_second: f64,
     /// How many requests shared a group write.
     pub requests_per_write: f64,
-    /// From request to answer.
+    /// Time from request to response.
     pub latency: LatencySummary,
-    /// The client was nearly always busy: a faster one might have had more of the server.
+    /// The client was nearly always busy: a faster client might have achieved more.
     #[serde(default)]
     pub generator_bound: bool,
 }
@@ -116,7 +116,7 @@ impl LightLoadReport {
 }
 
 impl LimitReport {
-    /// The report as people read it, a table of lines that end in a newline.
+    /// Renders the report as a text table of newline-terminated lines.
     pub fn render_text(&self) -> String {
         let mut text = String::new();
         self.write_text(&mut text).expect("writing to a String does not fail");

@@ -1,7 +1,7 @@
-//! The io_uring of the probe, set up and waited on as the broker's is, behind an interface that cannot be misused.
+//! A safe wrapper around the probe's io_uring, which is configured and polled like the broker's.
 //!
-//! Memory is handed to the ring with each operation and comes back with its completion, so nothing that the kernel
-//! still uses can be freed, moved or written to.
+//! Each operation takes ownership of its buffer and returns it with the completion, so memory that the kernel still uses cannot be freed,
+//! moved or modified.
 
 #![expect(unsafe_code, reason = "the kernel reads and writes memory that it is given by address")]
 
@@ -19,10 +19,10 @@ use super::driver::{Carrier, Completion, ReceivedBytes};
 use super::probe_file::ProbeFile;
 use crate::clock::Stopwatch;
 
-/// `MSG_NOSIGNAL` of Linux: a peer that is gone is an error, not a signal.
+/// Linux's `MSG_NOSIGNAL`: sending to a closed peer returns an error instead of raising a signal.
 const MSG_NOSIGNAL: i32 = 0x4000;
 const RECEIVE_GROUP: u16 = 0;
-/// How long operations have to end after their cancellation.
+/// How long to wait for cancelled operations to finish.
 const CANCEL_SECONDS: u64 = 5;
 
 /// One thread's ring. Must be used on the thread that made it.
@@ -34,7 +34,7 @@ pub(super) struct ProbeRing {
     spin: Option<Duration>,
 }
 
-/// What the kernel is working on, with the memory it works on.
+/// An in-flight operation and the buffer that it owns.
 enum Operation {
     Block { buffer: AlignedBuffer, token: u32 },
     Send { bytes: Vec<u8>, token: u32 },
@@ -42,7 +42,7 @@ enum Operation {
 }
 
 impl ProbeRing {
-    /// A ring for at most `operations` at once. `spin`: how long to look for completions before sleeping.
+    /// Creates a ring for at most `operations` concurrent operations. `spin` is how long to poll for completions before sleeping.
     pub(super) fn new(operations: u32, spin: Option<Duration>) -> io::Result<Self> {
         let ring = IoUring::builder()
             .setup_single_issuer()
@@ -141,13 +141,13 @@ impl Carrier for ProbeRing {
 }
 
 impl ProbeRing {
-    /// Whether a completion came while spinning.
+    /// Polls for a completion and returns whether one arrived.
     fn spin_for_completion(&mut self) -> io::Result<bool> {
         let Some(spin) = self.spin else { return Ok(false) };
         self.enter(0)?;
         let began = Stopwatch::start();
         loop {
-            // Deferred task work runs only when asked for; the flag says when there is some.
+            // Deferred task work runs only on an explicit enter; the flag indicates that some is pending.
             if self.ring.submission().taskrun() {
                 self.enter(0)?;
             }
@@ -181,8 +181,8 @@ impl ProbeRing {
         });
         self.operations[slot as usize] = Some(operation);
         let entry = entry.user_data(u64::from(slot));
-        // SAFETY: the memory that the entry names belongs to the operation in `slot` (or to the provided buffers),
-        // whose heap block stays put and is kept until the completion, also by `drop`.
+        // SAFETY: the memory that the entry refers to belongs to the operation in `slot` (or to the provided buffers). Its heap allocation
+        // does not move and is kept until the completion, even by `drop`.
         let pushed = unsafe { self.ring.submission().push(&entry) };
         pushed.expect("an enter makes room in the submission queue");
         Ok(())
@@ -203,15 +203,15 @@ impl ProbeRing {
 }
 
 impl Drop for ProbeRing {
-    /// Cancels what can be cancelled and waits for the rest. Should that fail, memory is leaked rather than freed
-    /// under the kernel's hands.
+    /// Cancels what can be cancelled and waits for the rest. If that fails, the buffers are leaked rather than freed while the kernel may
+    /// use them.
     fn drop(&mut self) {
         if !self.has_operations() {
             return;
         }
         let mut usable = self.enter(0).is_ok();
         let timeout = types::Timespec::new().sec(CANCEL_SECONDS);
-        // "Nothing found" is as good as "all cancelled"; what could not be cancelled is waited for.
+        // "Nothing found" is equivalent to "all cancelled"; operations that could not be cancelled are awaited below.
         let _ = self.ring.submitter().register_sync_cancel(Some(timeout), types::CancelBuilder::any());
         let mut completions = Vec::new();
         while usable && self.has_operations() {
@@ -244,7 +244,7 @@ impl Operation {
     }
 }
 
-/// Memory for receives, and the ring of entries through which the kernel learns which of it is free.
+/// Receive buffers, and the buffer ring through which the free ones are provided to the kernel.
 struct ReceiveBuffers {
     entries: AlignedBuffer,
     memory: AlignedBuffer,

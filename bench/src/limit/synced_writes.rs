@@ -8,26 +8,26 @@ use super::driver::Driver;
 use super::error::LimitError;
 use super::probe_file::ProbeFile;
 
-/// A file without a name on the disk in question: it is gone with this, however the process ends.
+/// Measures synced writes using an unlinked file, which disappears on drop or however the process exits.
 pub struct SyncedWrites {
     driver: Driver,
     file: ProbeFile,
 }
 
 impl SyncedWrites {
-    /// Writes a file of `file_bytes`, whole MiB, on the disk of `directory`.
+    /// Creates a file of `file_bytes` (whole MiB) on the disk of `directory`.
     ///
     /// # Errors
-    /// A filesystem without direct IO or durability, and failing system calls.
+    /// Fails if the filesystem lacks direct IO or durability, or if a system call fails.
     pub fn prepare(directory: &Path, file_bytes: u64) -> Result<Self, LimitError> {
         Ok(Self { driver: Driver::of_host(), file: ProbeFile::create(directory, file_bytes)? })
     }
 
-    /// Writes blocks of `block_bytes`, whole pages and no longer than the file, one after the other with `depth` of them in
-    /// flight, each with `O_DIRECT` and `RWF_DSYNC`.
+    /// Writes sequential blocks with `O_DIRECT` and `RWF_DSYNC`, keeping `depth` in flight. `block_bytes` must be whole pages and no larger
+    /// than the file.
     ///
     /// # Errors
-    /// Failing system calls.
+    /// Fails if a system call fails.
     pub fn measure(
         &self,
         block_bytes: usize,

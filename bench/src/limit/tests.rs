@@ -1,4 +1,4 @@
-//! The echo under the client loop, on a real file.
+//! Tests the echo with the client loop, on a real file.
 
 use std::io::{Read, Write};
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::path::Path;
 use super::echo::EchoServer;
 use super::*;
 
-/// Where the test itself lies, because the system's temporary directory may be in memory.
+/// Returns the test binary's directory, because the system's temporary directory may be in memory.
 fn directory() -> PathBuf {
     std::env::current_exe().unwrap().parent().unwrap().to_owned()
 }
@@ -31,13 +31,13 @@ fn requests_are_on_disk(driver: Driver) {
     let file = ProbeFile::create(&directory(), 8 << 20).unwrap();
     let settings = EchoSettings { driver, ..settings(1) };
     let (server, mut sockets) = EchoServer::start(settings, file.try_clone().unwrap()).unwrap();
-    // Three at once: the buffer of their group comes back for a smaller one, which must not carry their rest along.
+    // Send three at once: their group's buffer is reused for a smaller group, which must not include the stale bytes.
     sockets[0].write_all(&[200; 3 * 1024]).unwrap();
     sockets[0].read_exact(&mut [0; 3 * ANSWER_BYTES]).unwrap();
     let mut written = 4096;
     for number in 0..50_u8 {
         let request = [number + 1; 1024];
-        // In two pieces, so that the server has to put requests together.
+        // Send in two parts, so that the server has to reassemble requests.
         sockets[0].write_all(&request[..300]).unwrap();
         sockets[0].write_all(&request[300..]).unwrap();
         let mut answer = [0; ANSWER_BYTES];
@@ -64,7 +64,7 @@ fn requests_share_writes(driver: Driver) {
     let settings = EchoSettings { driver, groups_in_flight: 1, ..settings(1) };
     let (server, mut sockets) = EchoServer::start(settings, file).unwrap();
     let requests = 3_000_u32;
-    // More than a group holds, far more than one receive: the server has to stop reading and go on.
+    // More than one group and far more than one receive, so the server has to pause reading and resume.
     let mut client = sockets.remove(0);
     let mut sender = client.try_clone().unwrap();
     let sending = std::thread::spawn(move || {

@@ -5,7 +5,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
 
-/// The processes that listen at any of these, each once.
+/// Returns the processes that listen on any of `addresses`, without duplicates.
 pub(crate) fn listening_at_any(addresses: &[SocketAddr]) -> Vec<u32> {
     let mut pids: Vec<u32> = addresses.iter().flat_map(|&address| listening_at(address)).collect();
     pids.sort_unstable();
@@ -13,8 +13,7 @@ pub(crate) fn listening_at_any(addresses: &[SocketAddr]) -> Vec<u32> {
     pids
 }
 
-/// The processes that have a listening socket at `address`, as far as this user may see; none where it is on another
-/// machine.
+/// Returns the processes visible to this user that listen on `address`; none if the address is remote.
 fn listening_at(address: SocketAddr) -> Vec<u32> {
     let tables =
         ["/proc/net/tcp", "/proc/net/tcp6"].map(|table| fs::read_to_string(table).unwrap_or_default());
@@ -30,7 +29,7 @@ fn listening_at(address: SocketAddr) -> Vec<u32> {
     pids
 }
 
-/// Only an address of this machine can be bound.
+/// Returns whether `address` is local. Only local addresses can be bound.
 fn is_local(address: SocketAddr) -> bool {
     std::net::UdpSocket::bind(SocketAddr::new(address.ip(), 0)).is_ok()
 }
@@ -53,7 +52,7 @@ fn has_socket(pid: u32, inodes: &HashSet<&str>) -> bool {
     })
 }
 
-/// The link of a descriptor that is a socket: `socket:[INODE]`.
+/// Extracts the inode from a socket descriptor's link target, `socket:[INODE]`.
 fn socket_inode(target: &Path) -> Option<&str> {
     target.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')
 }
@@ -73,7 +72,7 @@ mod tests {
         assert_eq!(listening_at_any(&[address, other, address]), [std::process::id()]);
         drop(listener);
         assert!(listening_at(address).is_empty());
-        // Reserved for documentation: nobody has it.
+        // This address is reserved for documentation, so no host has it.
         assert!(listening_at("192.0.2.1:22".parse().unwrap()).is_empty());
     }
 

@@ -1,11 +1,11 @@
-//! Processes that stand still while another one is measured.
+//! Suspends processes while another one is measured.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// Who stands still (SIGSTOP), so that nobody is left behind that way. Clones share it.
+/// Tracks the suspended (SIGSTOP) processes, so that none is left suspended. Clones share the state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Halts {
     halted: Arc<Mutex<Halted>>,
@@ -14,15 +14,15 @@ pub(crate) struct Halts {
 #[derive(Debug, Default)]
 struct Halted {
     pids: BTreeSet<u32>,
-    /// The measuring is over: nobody is halted any more.
+    /// The measurement has ended; no more processes are suspended.
     over: bool,
 }
 
 impl Halts {
-    /// Has processes stand still.
+    /// Suspends the given processes.
     ///
     /// # Errors
-    /// When one of them is gone or another user's; those before it stand still.
+    /// Fails if a process has exited or belongs to another user. The processes before it stay suspended.
     pub(crate) fn halt(&self, pids: &[u32]) -> rustix::io::Result<()> {
         let mut halted = self.lock();
         if halted.over {
@@ -37,7 +37,7 @@ impl Halts {
         Ok(())
     }
 
-    /// Has processes go on.
+    /// Resumes the given processes.
     pub(crate) fn resume(&self, pids: &[u32]) {
         let mut halted = self.lock();
         for number in pids {
@@ -47,7 +47,7 @@ impl Halts {
         }
     }
 
-    /// Has all go on, for good.
+    /// Resumes all processes and prevents further suspension.
     pub(crate) fn end(&self) {
         let mut halted = self.lock();
         halted.over = true;
@@ -55,14 +55,14 @@ impl Halts {
     }
 
     fn lock(&self) -> MutexGuard<'_, Halted> {
-        // Whoever panicked meanwhile left a set that is still right.
+        // The set remains valid even if a lock holder panicked.
         self.halted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 fn wake(number: u32) {
     if let Some(pid) = pid(number) {
-        // Whoever is gone needs to be woken no more.
+        // A process that has exited does not need to be resumed.
         let _ = kill_process(pid, Signal::CONT);
     }
 }

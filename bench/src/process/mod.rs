@@ -1,4 +1,4 @@
-//! A broker's processes: which they are, what they use while they are measured, and who stands still meanwhile.
+//! Finds a broker's processes, samples their resource usage, and suspends them while another broker is measured.
 
 mod find;
 mod halts;

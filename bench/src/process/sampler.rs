@@ -1,4 +1,4 @@
-//! Looks at a broker, and at what the hypervisor takes, beside the client loop: at its processes once a second.
+//! Samples the broker's processes and the stolen CPU time once per second, on a thread separate from the client loop.
 
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
@@ -13,8 +13,7 @@ use crate::target::{StageCounts, TargetError};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// A thread that takes a sample at the beginning of the measured window, one at the end of each of its seconds, and one
-/// when it is told that the window is over.
+/// A thread that takes a sample at the start of the measured window, after each second, and when it is notified that the window has ended.
 pub(crate) struct Sampler {
     thread: JoinHandle<Sampled>,
     over: Sender<()>,
@@ -23,13 +22,13 @@ pub(crate) struct Sampler {
 /// What was sampled over the measured window.
 #[derive(Debug)]
 pub(crate) struct Sampled {
-    /// `None` where there was no process to look at.
+    /// The broker's resource usage; `None` if there was no process to sample.
     pub(crate) broker: Option<ProcessUsage>,
-    /// `None` where the broker was not to be asked.
+    /// The broker's stage latencies; `None` if they were not requested.
     pub(crate) stages: Option<Result<Vec<Stage>, TargetError>>,
     /// How much of a core the hypervisor gave to others.
     pub(crate) stolen_cores: f64,
-    /// By second.
+    /// Per-second samples.
     pub(crate) seconds: Vec<SampledSecond>,
 }
 
@@ -42,10 +41,10 @@ pub(crate) struct SampledSecond {
 }
 
 impl Sampler {
-    /// Samples `pids` of a machine with `cpus`, and asks a broker for its `stages`; the window begins after `warm_up`.
+    /// Starts sampling `pids` on a machine with `cpus` CPUs, and queries the broker for its `stages`. The window begins after `warm_up`.
     ///
     /// # Errors
-    /// When no thread can be started.
+    /// Fails if the thread cannot be started.
     pub(crate) fn start(
         pids: Vec<u32>,
         cpus: usize,
@@ -76,9 +75,9 @@ impl Sampler {
         Ok(Self { thread, over })
     }
 
-    /// Ends the window, if it has not ended, and gives what was sampled.
+    /// Ends the window if it is still open, and returns the samples.
     pub(crate) fn finish(self) -> Sampled {
-        // Nobody listens where the window has ended.
+        // The receiver is gone if the window has already ended.
         let _ = self.over.send(());
         self.thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
@@ -89,7 +88,7 @@ struct Samples {
     cpus: usize,
     stages: Option<StageSpan>,
     first: (ProcessorTime, Vec<Usage>),
-    /// At the end of the second before.
+    /// The sample taken at the end of the previous second.
     latest: (Stopwatch, ProcessorTime, u64),
     resident_bytes_max: u64,
     seconds: Vec<SampledSecond>,

@@ -1,4 +1,4 @@
-//! Where requests spent their time within a broker, over the measured window.
+//! Measures the time that requests spent in each broker stage during the measured window.
 
 use ringmain_wire::native::messages::StageLatency;
 
@@ -6,7 +6,7 @@ use crate::latency::Latencies;
 use crate::result::{LatencyResult, Stage};
 use crate::target::{StageCounts, TargetError};
 
-/// A span of time that has begun. Brokers count since they started; what they had counted before is taken off.
+/// An open measurement interval. A broker's counters are cumulative, so the initial values are subtracted.
 pub(super) struct StageSpan {
     counts: StageCounts,
     before: Result<Vec<StageLatency>, TargetError>,
@@ -18,7 +18,7 @@ impl StageSpan {
         Self { counts, before }
     }
 
-    /// The stages of what ended since the beginning.
+    /// Returns the stage latencies of the requests that completed during the interval.
     pub(super) fn end(mut self) -> Result<Vec<Stage>, TargetError> {
         let (before, after) = (self.before?, (self.counts)()?);
         let within = after.into_iter().map(|stage| {

@@ -4,34 +4,34 @@ use std::collections::HashMap;
 use std::ffi::OsString;
 use std::fs;
 
-/// What a process has used since it began.
+/// A process's cumulative resource usage.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Usage {
-    /// Processor time, in ticks of the kernel.
+    /// CPU time, in kernel clock ticks.
     pub(super) ticks: u64,
     pub(super) resident_bytes: u64,
     pub(super) disk_write_bytes: u64,
-    /// By thread.
+    /// Context switches by thread.
     switches: HashMap<OsString, Switches>,
 }
 
-/// How often threads gave way.
+/// Context switch counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Switches {
-    /// To wait for something.
+    /// Switches because the thread blocked.
     pub(super) voluntary: u64,
-    /// Because they were made to.
+    /// Switches because the thread was preempted.
     pub(super) involuntary: u64,
 }
 
 impl Usage {
-    /// Processor time and memory: few enough files to be read every second.
+    /// Reads CPU time and memory only, which is cheap enough to do every second.
     pub(super) fn light(pid: u32) -> Self {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
         parse_stat(&stat).unwrap_or_default()
     }
 
-    /// All of it.
+    /// Reads all counters.
     pub(super) fn all(pid: u32) -> Self {
         let mut usage = Self::light(pid);
         let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
@@ -48,7 +48,7 @@ impl Usage {
         usage
     }
 
-    /// The switches since `earlier` of the threads that there are now: a thread takes its count along when it ends.
+    /// Returns the context switches since `earlier` for the threads that still exist; a thread's count is lost when it exits.
     pub(super) fn switches_since(&self, earlier: &Self) -> Switches {
         self.switches.iter().fold(Switches::default(), |sum, (thread, now)| {
             let before = earlier.switches.get(thread).copied().unwrap_or_default();
@@ -59,15 +59,16 @@ impl Usage {
         })
     }
 
-    /// Ticks as seconds.
+    /// Converts ticks to seconds.
     pub(super) fn cpu_seconds(ticks: u64) -> f64 {
         ticks as f64 / rustix::param::clock_ticks_per_second() as f64
     }
 }
 
-/// proc(5): `pid (name) state …`; behind the name, utime and stime are fields 12 and 13 and the resident pages 22, from 1.
+/// Parses proc(5)'s `pid (name) state …`. Counting from 1 after the name, utime and stime are fields 12 and 13, and resident pages field
+/// 22.
 fn parse_stat(stat: &str) -> Option<Usage> {
-    // A name may hold anything, parentheses too.
+    // A name may contain any character, including parentheses.
     let (_, fields) = stat.rsplit_once(')')?;
     let fields: Vec<&str> = fields.split_ascii_whitespace().collect();
     let number = |place: usize| fields.get(place - 1)?.parse::<u64>().ok();
@@ -75,7 +76,7 @@ fn parse_stat(stat: &str) -> Option<Usage> {
     Some(Usage { ticks: number(12)? + number(13)?, resident_bytes, ..Usage::default() })
 }
 
-/// The number behind `name` at the start of a line; 0 where there is none.
+/// Returns the number on the line that starts with `name`, or 0 if there is none.
 fn field(text: &str, name: &str) -> u64 {
     let value = text.lines().find_map(|line| line.strip_prefix(name));
     value.and_then(|value| value.trim().parse().ok()).unwrap_or(0)

@@ -1,4 +1,4 @@
-//! From runs to charts: percentiles, time, and what grows along a parameter.
+//! Builds charts from runs: by percentile, over time, and along a swept parameter.
 
 use hdrhistogram::Histogram;
 
@@ -16,7 +16,7 @@ const ACK: &str = "Latency from send to acknowledgement";
 
 /// One target and its runs, one a round.
 pub(super) struct Rounds<'a> {
-    /// Unlike that of every other target beside it.
+    /// Unique among the targets shown together.
     pub(super) name: String,
     pub(super) paint: Paint,
     pub(super) runs: Vec<&'a Run>,
@@ -58,7 +58,7 @@ pub(super) fn percentiles(
     Ok(chart(name, title, x, Dimension::new(what, Unit::Latency, Scale::Logarithmic), series))
 }
 
-/// A latency of each second against time.
+/// Charts a per-second latency figure over time.
 pub(super) fn over_time(
     name: &str,
     title: &str,
@@ -72,7 +72,7 @@ pub(super) fn over_time(
 /// Records acknowledged in each second against time.
 pub(super) fn throughput_over_time(targets: &[Rounds<'_>]) -> Option<Chart> {
     let y = Dimension::new("Records acknowledged in each second", Unit::Number, Scale::Linear);
-    // The last second may be shorter than the others, which would look like a fall.
+    // Skip a partial last second, which would look like a drop.
     by_second("throughput-over-time", "Throughput over time", targets, y, |second| {
         (second.ended_at.fract() < 1e-6).then_some(second.produced_records as f64)
     })
@@ -98,7 +98,7 @@ fn by_second(
     chart(name, title, x, y, series.collect())
 }
 
-/// What a sweep's parameter does to latency and, where no schedule fixes it, to throughput.
+/// Charts latency against a sweep's parameter, and also throughput unless a schedule fixes it.
 pub(super) fn along_parameter(sweep: &Sweep, targets: &[(&str, Paint)]) -> Vec<Chart> {
     let runs = || sweep.points.iter().flat_map(|point| &point.slots).map(|slot| &slot.run);
     let has_schedule = runs().any(|run| run.offered_records_per_second.is_some());
@@ -124,7 +124,7 @@ pub(super) fn along_parameter(sweep: &Sweep, targets: &[(&str, Paint)]) -> Vec<C
             }
         };
         let series = targets.iter().map(|&(name, paint)| {
-            // A knee bends back where more load brings less throughput: its points keep the order of the load.
+            // Keep the points in load order: the curve bends back where more load yields less throughput.
             let points = sweep.points.iter().filter_map(|at| {
                 let runs = at.slots.iter().map(|slot| &slot.run).filter(|run| run.target.name == name);
                 let x = if is_knee(sweep) {
@@ -143,7 +143,7 @@ pub(super) fn along_parameter(sweep: &Sweep, targets: &[(&str, Paint)]) -> Vec<C
     charts.collect()
 }
 
-/// With a rate that is varied, what counts is what came of it: latency is flat until the knee, then steep.
+/// Returns whether the sweep varies the rate. It is then plotted against achieved throughput: latency is flat up to the knee, then steep.
 fn is_knee(sweep: &Sweep) -> bool {
     sweep.parameter == "rate"
 }
@@ -152,7 +152,7 @@ fn latency_axis(reach: &[f64]) -> Dimension {
     Dimension { reach: reach.to_vec(), ..Dimension::new(ACK, Unit::Latency, Scale::Logarithmic) }
 }
 
-/// The axis of the parameter, and how titles end that name it.
+/// Returns the parameter's axis and the suffix for chart titles.
 fn parameter_axis(sweep: &Sweep) -> (Dimension, String) {
     if is_knee(sweep) {
         let x = Dimension::new("Records acknowledged a second", Unit::Number, Scale::Linear);
@@ -170,7 +170,7 @@ fn parameter_axis(sweep: &Sweep) -> (Dimension, String) {
     (Dimension { ticks, ..Dimension::new(title, unit, scale) }, suffix)
 }
 
-/// Equal factors where values are factors apart.
+/// Chooses a logarithmic scale if the values span a wide range.
 fn spacing(values: &[f64]) -> Scale {
     let (lowest, highest) = values
         .iter()
@@ -188,7 +188,7 @@ fn point(x: f64, figures: impl Iterator<Item = f64>) -> Option<Point> {
     Some(Point { x, median, lowest, highest })
 }
 
-/// `None` where there is nothing to draw.
+/// Builds a chart, or returns `None` if there is nothing to draw.
 fn chart(name: &str, title: &str, x: Dimension, y: Dimension, mut series: Vec<Series>) -> Option<Chart> {
     series.retain(|series| !series.points.is_empty());
     (!series.is_empty()).then(|| Chart { name: name.to_owned(), title: title.to_owned(), x, y, series })

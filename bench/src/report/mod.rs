@@ -1,8 +1,7 @@
-//! Result documents as one page that people would rather look at than read.
+//! Renders result documents as a single HTML page with charts.
 //!
-//! The page needs no network and no other file. Every target has one colour throughout; a dashed line is a target that
-//! acknowledges before a record is on stable storage. Lines are medians over rounds, the band around them reaches from
-//! the lowest to the highest.
+//! The page is self-contained and needs no network. Each target has one colour throughout; a dashed line marks a target that acknowledges
+//! before a record is on stable storage. Lines are medians over rounds, and the band around them spans the lowest to the highest value.
 
 mod chart;
 mod curves;
@@ -14,28 +13,28 @@ mod unit;
 
 use crate::result::{DamagedHistogram, Document};
 
-/// What a report is made of.
+/// A rendered report.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
     /// The page.
     pub html: String,
-    /// Its charts, each a file of its own.
+    /// The page's charts as separate files.
     pub charts: Vec<ChartFile>,
 }
 
 /// A chart as a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChartFile {
-    /// Its name, without ending: letters, digits and hyphens.
+    /// The file name without extension: letters, digits and hyphens.
     pub name: String,
-    /// Its content.
+    /// The SVG source.
     pub svg: String,
 }
 
-/// Draws `documents` in their order. Runs of the same load that follow one another are shown together.
+/// Renders `documents` in order. Consecutive runs of the same load are shown together.
 ///
 /// # Errors
-/// When a histogram in them is damaged.
+/// Fails if a histogram is corrupt.
 pub fn render(documents: &[Document]) -> Result<Report, DamagedHistogram> {
     let sections = section::sections(documents)?;
     let charts = sections.iter().zip(1..).flat_map(|(section, number)| {

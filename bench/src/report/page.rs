@@ -1,4 +1,4 @@
-//! The page around tables and charts.
+//! Renders the HTML page that contains the tables and charts.
 
 use std::fmt::{self, Write};
 
@@ -9,23 +9,23 @@ use super::unit::{Unit, number};
 use crate::host::Host;
 use crate::result::{Run, Scenario};
 
-/// Above this, others had so much of the processor that a run says little.
+/// If more than this fraction of a core was stolen, a run is unreliable.
 const STOLEN_CORES_MAX: f64 = 0.12;
 
-/// The whole page.
+/// Renders the whole page.
 pub(super) fn render(sections: &[Section<'_>]) -> String {
     let mut out = String::new();
     write_page(sections, &mut out).expect("writing to a String does not fail");
     out
 }
 
-/// The name of a chart as a file, and of its figure in the page.
+/// Returns a chart's file name, which is also the ID of its figure in the page.
 pub(super) fn chart_name(section: usize, chart: &str) -> String {
     let plain = |letter: char| if letter.is_ascii_alphanumeric() { letter } else { '-' };
     format!("{section}-{}", chart.chars().map(plain).collect::<String>())
 }
 
-/// Text as it may stand between tags and in attributes.
+/// Escapes text for use in HTML content and attributes.
 pub(super) fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for letter in text.chars() {
@@ -44,7 +44,7 @@ fn write_page(sections: &[Section<'_>], out: &mut String) -> fmt::Result {
     let runs: Vec<&Run> = sections.iter().flat_map(runs_of).collect();
     let mut names: Vec<&str> = Vec::new();
     for row in sections.iter().flat_map(|section| &section.rows) {
-        // The physical limit is what the others are held against, not one of them.
+        // The physical limit is the baseline, not one of the compared targets.
         if !names.contains(&row.rounds.name.as_str()) && !row.rounds.paint.is_limit() {
             names.push(&row.rounds.name);
         }
@@ -71,7 +71,7 @@ fn runs_of<'a>(section: &'a Section<'_>) -> impl Iterator<Item = &'a Run> {
     section.rows.iter().flat_map(|row| row.rounds.runs.iter().copied())
 }
 
-/// Charts carry their colours on white; here they follow the reader's preference.
+/// Returns CSS that overrides the charts' light-background colours according to the reader's colour scheme.
 fn colors() -> String {
     let mut style = String::new();
     let classes = TARGETS.iter().enumerate().map(|(place, colors)| (format!("target-{place}"), colors));
@@ -87,7 +87,7 @@ fn colors() -> String {
     style
 }
 
-/// When and on what; once for each machine.
+/// Writes the date and hardware, once per machine.
 fn write_machines(runs: &[&Run], out: &mut String) -> fmt::Result {
     let mut hosts: Vec<&Host> = Vec::new();
     for run in runs.iter().filter(|run| !run.host.kernel.is_empty()) {
@@ -139,7 +139,7 @@ fn write_section(section: &Section<'_>, number: usize, out: &mut String) -> fmt:
     }
     out.push_str("</div>\n");
     if varies {
-        // A line for each point and target: for those who want to know it exactly.
+        // The exact figures, one row per point and target.
         out.push_str("<details><summary>All figures</summary>\n");
         write_results(at.as_deref(), &section.rows, out)?;
         write_costs(at.as_deref(), &section.rows, out)?;
@@ -153,7 +153,7 @@ fn write_section(section: &Section<'_>, number: usize, out: &mut String) -> fmt:
     Ok(())
 }
 
-/// Only what the charts of this section need explained.
+/// Writes a legend that explains only what this section's charts use.
 fn write_legend(section: &Section<'_>, out: &mut String) {
     let mut words = Vec::new();
     if section.rows.iter().any(|row| row.rounds.runs.len() > 1) {
@@ -169,7 +169,7 @@ fn write_legend(section: &Section<'_>, out: &mut String) {
     }
 }
 
-/// All that somebody else needs to do the same.
+/// Writes everything needed to reproduce the measurement.
 fn write_conditions(section: &Section<'_>, out: &mut String) -> fmt::Result {
     out.push_str("<h3>How to repeat it</h3>\n<pre>");
     let mut commands = section.commands.clone();
@@ -204,7 +204,7 @@ fn write_conditions(section: &Section<'_>, out: &mut String) -> fmt::Result {
     Ok(())
 }
 
-/// What a reader has to know before the figures are believed.
+/// Returns the caveats that affect how far the figures can be trusted.
 fn cautions(section: &Section<'_>) -> Vec<String> {
     let mut cautions: Vec<String> = Vec::new();
     cautions.extend(section.failure.map(|failure| format!("Ended early: {failure}")));
@@ -247,7 +247,7 @@ fn cautions(section: &Section<'_>) -> Vec<String> {
     cautions
 }
 
-/// The load in a sentence, from those keys of the scenario that it has.
+/// Describes the load in one sentence, from the keys present in the scenario.
 fn load(scenario: &Scenario, parameter: Option<&str>) -> String {
     let figure = |key: &str| {
         let varied = parameter == Some(key);
@@ -265,7 +265,7 @@ fn load(scenario: &Scenario, parameter: Option<&str>) -> String {
         _ if scenario.get("saturate") == Some(&true.into()) => "as much as the target takes".to_owned(),
         (None, _) => "as fast as answers come".to_owned(),
     };
-    // A range or a distribution is text.
+    // A range or a distribution is stored as a string.
     let sizes = scenario.get("record_bytes").and_then(serde_json::Value::as_str);
     let sizes = sizes.map(|sizes| format!("records of {sizes} B"));
     let size =
@@ -285,7 +285,9 @@ fn load(scenario: &Scenario, parameter: Option<&str>) -> String {
         counted("producers", "producer"),
         counted("consumers", "consumer"),
         counted("partitions", "partition"),
-        figure("replicas").filter(|copies| *copies > 1.0).map(|copies| format!("{} copies", number(copies))),
+        figure("replicas")
+            .filter(|copies| *copies > 1.0)
+            .map(|copies| format!("{} replicas", number(copies))),
         window,
     ];
     let sentence = parts.into_iter().flatten().collect::<Vec<_>>().join("; ");
@@ -293,7 +295,7 @@ fn load(scenario: &Scenario, parameter: Option<&str>) -> String {
     format!("{}.", super::curves::capitalized(&sentence).replace(" s ", "\u{a0}s "))
 }
 
-/// `one`, `one and two`, `one, two and three`.
+/// Joins names as `one`, `one and two` or `one, two and three`.
 fn listed(names: &[&str]) -> String {
     match names {
         [] => "No runs".to_owned(),
@@ -302,7 +304,7 @@ fn listed(names: &[&str]) -> String {
     }
 }
 
-/// Day and minute, in UTC.
+/// Formats a timestamp to the minute, in UTC.
 fn date(unix_ms: i64) -> String {
     match time::OffsetDateTime::from_unix_timestamp(unix_ms.div_euclid(1_000)) {
         Ok(at) => format!("{} at {:02}:{:02} UTC", at.date(), at.hour(), at.minute()),

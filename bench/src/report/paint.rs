@@ -1,9 +1,9 @@
-//! One colour for each target, the same in every chart and table; dashes for what is not on stable storage.
+//! Assigns each target one colour for all charts and tables, and dashes if it acknowledges before stable storage.
 
 use crate::result::Durability;
 
-/// Colours on white and on near black. They differ in lightness too, and are told apart with every common kind of colour
-/// blindness; each has a contrast of at least 4 to 1 with its ground.
+/// Colour pairs for white and near-black backgrounds. They also differ in lightness and are distinguishable with every common kind of
+/// colour blindness. Each has a contrast of at least 4:1 with its background.
 pub(super) const TARGETS: [(&str, &str); 7] = [
     ("#0a62b0", "#63b3f4"),
     ("#c24a00", "#ff9d5c"),
@@ -13,36 +13,36 @@ pub(super) const TARGETS: [(&str, &str); 7] = [
     ("#5a48b0", "#afa2f8"),
     ("#7c4a30", "#cfa284"),
 ];
-/// The physical limit is no competitor: grey.
+/// Grey for the physical limit, which is not a competitor.
 pub(super) const LIMIT: (&str, &str) = ("#666c75", "#a3a9b3");
 
 /// How a target is drawn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Paint {
-    /// Place in [`TARGETS`]; `None` is the physical limit.
+    /// Index into [`TARGETS`]; `None` for the physical limit.
     color: Option<usize>,
-    /// Acknowledged before it is on stable storage.
+    /// Whether the target acknowledges before a record is on stable storage.
     pub(super) dashed: bool,
 }
 
 impl Paint {
-    /// Whether it is the physical limit.
+    /// Returns whether the target is the physical limit.
     pub(super) fn is_limit(self) -> bool {
         self.color.is_none()
     }
 
-    /// The class that the page's style knows it by.
+    /// Returns the target's CSS class.
     pub(super) fn class(self) -> String {
         self.color.map_or("limit".to_owned(), |place| format!("target-{place}"))
     }
 
-    /// On white, for files that have no style.
+    /// Returns the colour for a white background, used by files without a stylesheet.
     pub(super) fn on_white(self) -> &'static str {
         self.color.map_or(LIMIT, |place| TARGETS[place]).0
     }
 }
 
-/// Hands out colours by name, in the order in which names first appear.
+/// Assigns colours by name, in order of first appearance.
 #[derive(Debug, Default)]
 pub(super) struct Palette {
     names: Vec<String>,
@@ -50,12 +50,12 @@ pub(super) struct Palette {
 }
 
 impl Palette {
-    /// `name` is the physical limit wherever it appears.
+    /// Marks `name` as the physical limit wherever it appears.
     pub(super) fn limit(&mut self, name: &str) {
         self.limits.push(name.to_owned());
     }
 
-    /// How the target of that name is drawn. With more targets than colours, colours come again.
+    /// Returns the style of the named target. Colours repeat if there are more targets than colours.
     pub(super) fn paint(&mut self, name: &str, durability: Durability) -> Paint {
         let dashed = durability != Durability::Synced;
         if self.limits.iter().any(|limit| limit == name) {

@@ -1,4 +1,4 @@
-//! From documents to what is shown of them: which runs belong together, in tables and charts.
+//! Groups the runs of result documents into report sections, each with its tables and charts.
 
 use super::chart::Chart;
 use super::curves::{Rounds, along_parameter, over_time, percentiles, throughput_over_time};
@@ -14,16 +14,16 @@ pub(super) struct Section<'a> {
     pub(super) scenario: &'a Scenario,
     /// The key of the scenario that was varied.
     pub(super) parameter: Option<&'a str>,
-    /// What to type to repeat it, a line each.
+    /// The command lines that repeat the measurement.
     pub(super) commands: Vec<&'a str>,
     pub(super) rows: Vec<Row<'a>>,
     pub(super) ratios: &'a [Ratio],
     pub(super) charts: Vec<Chart>,
-    /// Why it ended before all of it was measured.
+    /// Why the measurement ended early, if it did.
     pub(super) failure: Option<&'a str>,
 }
 
-/// A line of the tables.
+/// A table row.
 pub(super) struct Row<'a> {
     /// The value of the parameter that was varied.
     pub(super) at: Option<String>,
@@ -143,14 +143,14 @@ fn charts(targets: &[Rounds<'_>]) -> Result<Vec<Chart>, DamagedHistogram> {
         percentiles("consumed", title, to_consumer, targets, |run| run.end_to_end.as_ref())?,
         over_time("median-over-time", "Median of each second", targets, |latency| latency.p50_us),
         over_time("longest-over-time", "Slowest record of each second", targets, |latency| latency.max_us),
-        // On a schedule it would be a flat line.
+        // With a fixed schedule, throughput would be a flat line.
         if has_schedule { None } else { throughput_over_time(targets) },
     ];
     Ok(charts.into_iter().flatten().collect())
 }
 
-/// The runs of each target, in the order in which targets first appear. One that was reached or configured otherwise, or is
-/// of another version, is another target, whatever its name.
+/// Groups runs by target, in order of first appearance. Targets with the same name are distinct if their URL, configuration or version
+/// differs.
 fn by_target<'a>(runs: &[&'a Run], palette: &mut Palette) -> Vec<Rounds<'a>> {
     let mut targets: Vec<Rounds<'a>> = Vec::new();
     for &run in runs {
@@ -166,7 +166,7 @@ fn by_target<'a>(runs: &[&'a Run], palette: &mut Palette) -> Vec<Rounds<'a>> {
     targets
 }
 
-/// The name of a target, and whatever tells it from others of that name.
+/// Returns the target's name, plus whatever distinguishes it from other targets with that name.
 fn distinct_name(target: &MeasuredTarget, runs: &[&Run]) -> String {
     let parts: [fn(&MeasuredTarget) -> &str; 3] = [
         |target| &target.url,
@@ -181,7 +181,7 @@ fn distinct_name(target: &MeasuredTarget, runs: &[&Run]) -> String {
         .join(", ")
 }
 
-/// Another seed is the same load.
+/// Returns whether two scenarios are equal, ignoring the seed.
 fn is_same_load(one: &Scenario, other: &Scenario) -> bool {
     let keys = one.keys().chain(other.keys()).filter(|key| *key != "seed");
     keys.into_iter().all(|key| one.get(key) == other.get(key))

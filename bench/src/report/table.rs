@@ -1,4 +1,4 @@
-//! Figures in rows of targets, what an acknowledgement means beside every one of them.
+//! Renders tables with one row per target, each stating what the target's acknowledgement guarantees.
 
 use std::fmt::{self, Write};
 
@@ -9,10 +9,10 @@ use super::unit::measured;
 use crate::latency::LatencySummary;
 use crate::result::{Durability, Figure, Ratio, Run, Spread, StatedBy};
 
-/// A figure of a run, or nothing where it has none.
+/// Extracts a figure from a run, or `None` if the run lacks it.
 type OfRun = fn(&Run) -> Option<f64>;
 
-/// A column that is left out where no row has anything to say.
+/// A table column. It is omitted if no row has a value for it.
 struct Column {
     head: &'static str,
     unit: &'static str,
@@ -74,12 +74,12 @@ fn end_to_end(run: &Run) -> Option<&LatencySummary> {
     run.end_to_end.as_ref().map(|latency| &latency.summary)
 }
 
-/// Latency and throughput.
+/// Writes the latency and throughput table.
 pub(super) fn write_results(at: Option<&str>, rows: &[Row<'_>], out: &mut String) -> fmt::Result {
     write_table("Latency from send to acknowledgement, and throughput", at, rows, RESULTS, out)
 }
 
-/// What the brokers used, and whether all went well.
+/// Writes the table of resource usage and data integrity.
 pub(super) fn write_costs(at: Option<&str>, rows: &[Row<'_>], out: &mut String) -> fmt::Result {
     write_table("What the broker used, and whether its acknowledgements were true", at, rows, COSTS, out)
 }
@@ -128,7 +128,7 @@ fn write_table(
     Ok(())
 }
 
-/// How many times one target is another, a table for each figure that tells them apart.
+/// Writes the ratios between targets, one table for each figure in which they differ.
 pub(super) fn write_ratios(ratios: &[Ratio], out: &mut String) -> fmt::Result {
     let mut targets: Vec<&str> = Vec::new();
     let mut others: Vec<&str> = Vec::new();
@@ -147,7 +147,7 @@ pub(super) fn write_ratios(ratios: &[Ratio], out: &mut String) -> fmt::Result {
     out.push_str("<div class=\"charts\">\n");
     for (figure, name) in figures {
         let spreads = || ratios.iter().filter_map(|ratio| ratio.figures.get(&figure));
-        // On a schedule that all keep up with, throughput tells nobody apart.
+        // If all targets keep up with the schedule, their throughput is equal and not worth showing.
         if spreads().all(|spread| (spread.median - 1.0).abs() < 0.01) {
             continue;
         }
@@ -177,7 +177,7 @@ pub(super) fn write_ratios(ratios: &[Ratio], out: &mut String) -> fmt::Result {
     Ok(())
 }
 
-/// The median, and below it from where to where the rounds went.
+/// Writes the median, with the range over the rounds below it.
 fn write_cell(spread: Option<Spread>, out: &mut String) -> fmt::Result {
     let Some(Spread { median, lowest, highest, .. }) = spread else {
         out.push_str("<td class=\"figure\">–</td>");
@@ -202,7 +202,7 @@ fn durability(durability: Durability) -> &'static str {
     }
 }
 
-/// Who was measured, where, and what its acknowledgements mean in its own terms.
+/// Writes each target's name, version and URL, and its own description of what an acknowledgement means.
 pub(super) fn write_targets(runs: &[&Run], out: &mut String) -> fmt::Result {
     out.push_str("<dl>\n");
     for run in runs {

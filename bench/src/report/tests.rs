@@ -1,4 +1,4 @@
-//! What a report has to say, drawn from the documents that are kept of every kind.
+//! Tests the report's content, using the fixture documents of every kind.
 
 use super::*;
 use crate::result::{Content, Run};
@@ -23,7 +23,7 @@ fn page_of(run: Run) -> String {
     render(&[Document::new(Content::Run(Box::new(run)))]).expect("a report").html
 }
 
-/// The names of all elements, in order; panics where one is closed that is not open.
+/// Returns the names of all elements, in order. Panics on a closing tag that has no matching opening tag.
 fn elements(markup: &str) -> Vec<&str> {
     const WITHOUT_CONTENT: [&str; 3] = ["!doctype", "meta", "link"];
     let (mut all, mut open, mut rest) = (Vec::new(), Vec::new(), markup);
@@ -58,7 +58,7 @@ fn a_report_is_whole_and_needs_nothing_else() {
     let all = elements(&html);
     let count = |name: &str| all.iter().filter(|element| **element == name).count();
     assert_eq!((count("section"), count("figure")), (3, charts.len()));
-    // Percentiles and two over time; the same and percentiles to the consumer; median, percentile, throughput.
+    // Percentiles and two charts over time; those three plus end-to-end percentiles; median, percentile and throughput.
     assert_eq!(charts.len(), 3 + 4 + 3);
     for chart in &charts {
         assert_eq!(elements(&chart.svg)[0], "svg");

@@ -1,22 +1,22 @@
-//! Numbers as people read them, with their unit.
+//! Formats numbers and their units for display.
 
-/// What a number counts.
+/// The unit of a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Unit {
-    /// A latency, kept in microseconds and shown in whatever is short.
+    /// A latency, stored in microseconds and shown in the most compact unit.
     Latency,
-    /// Time since something began.
+    /// Elapsed time.
     Seconds,
-    /// Lengths, in powers of 1,024.
+    /// A size, in powers of 1,024.
     Bytes,
     /// A bare number.
     Number,
-    /// One in so many: 1,000 is the 99.9th percentile.
+    /// A percentile expressed as one in N: 1,000 is the 99.9th percentile.
     Percentile,
 }
 
 impl Unit {
-    /// Three significant digits and the unit.
+    /// Formats `value` with three significant digits and the unit.
     pub(super) fn show(self, value: f64) -> String {
         match self {
             Self::Latency if value >= 1e6 => format!("{} s", number(value / 1e6)),
@@ -35,13 +35,13 @@ impl Unit {
     }
 }
 
-/// At least three significant digits, no zeros behind the point, a comma between thousands.
+/// Formats a number with at least three significant digits and thousands separators, without trailing zeros after the point.
 pub(super) fn number(value: f64) -> String {
     let text = measured(value);
     if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.').to_owned() } else { text }
 }
 
-/// The same with all three digits of what is no whole number, so that columns can be compared.
+/// Like `number`, but keeps the trailing zeros of non-integers, so that columns are easy to compare.
 pub(super) fn measured(value: f64) -> String {
     let decimals = match value.abs() {
         _ if value.fract() == 0.0 => 0,

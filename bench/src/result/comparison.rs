@@ -1,4 +1,4 @@
-//! Several targets in turns, and what follows from it: medians, their spread, and ratios pair by pair.
+//! The result of a comparison and its derived values: medians, spreads and pairwise ratios.
 
 use std::collections::BTreeMap;
 
@@ -7,27 +7,27 @@ use serde::{Deserialize, Serialize};
 use super::{Run, Scenario};
 use crate::figures::{median, rounded};
 
-/// Several targets under the same load, in turns.
+/// Alternating runs of several targets under the same load.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(from = "Measured")]
 pub struct Comparison {
-    /// What to type to repeat it.
+    /// The command line that repeats the comparison.
     pub command: String,
-    /// What was to be done in each slot.
+    /// The scenario run in each slot.
     pub scenario: Scenario,
-    /// The target that is this host's physical limit, the bare durable echo, where it took part.
+    /// Name of the target that represents this host's physical limit (the bare durable echo), if it was included.
     pub limit: Option<String>,
-    /// In the order in which they were measured.
+    /// The slots, in measurement order.
     pub slots: Vec<Slot>,
-    /// What went wrong in the slot behind them, if anything did: there are fewer than there should be.
+    /// The error that ended the comparison early, if any. The remaining slots are then missing.
     pub failure: Option<String>,
-    /// Each target over its rounds, in the order in which they first appear.
+    /// Each target's figures over all rounds, in order of first appearance.
     pub targets: Vec<TargetFigures>,
-    /// Each target to each one before it, and all to the limit.
+    /// Ratios of each target to every earlier target and to the limit.
     pub ratios: Vec<Ratio>,
 }
 
-/// The part of a comparison that was measured; the rest follows from it.
+/// The measured part of a comparison; the rest is derived from it.
 #[derive(Deserialize)]
 struct Measured {
     command: String,
@@ -41,48 +41,48 @@ struct Measured {
 /// One run of one target.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Slot {
-    /// From 1. Slots of one round are compared with each other.
+    /// The round, starting at 1. Slots of the same round are compared with each other.
     pub round: u32,
-    /// How often it was measured before it counted: more than once where too much processor time was stolen.
+    /// Number of attempts; more than one if too much CPU time was stolen.
     pub attempts: u32,
-    /// What came of it; the slot's target is named there.
+    /// The slot's result, which also names its target.
     pub run: Run,
 }
 
-/// One target over its rounds.
+/// One target's figures over all rounds.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TargetFigures {
-    /// Its name.
+    /// The target's name.
     pub target: String,
-    /// What its runs have enough samples for.
+    /// The figures for which its runs have enough samples.
     pub figures: BTreeMap<Figure, Spread>,
 }
 
-/// One target to another, round by round: figures of the first divided by those of the second.
+/// Per-round ratios of one target's figures to another's.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Ratio {
-    /// The first.
+    /// The target in the numerator.
     pub target: String,
-    /// The second.
+    /// The target in the denominator.
     pub to: String,
-    /// What both have in at least one round.
+    /// The figures that both targets have in at least one round.
     pub figures: BTreeMap<Figure, Spread>,
 }
 
 /// A figure over several rounds.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Spread {
-    /// The middle one.
+    /// The median value.
     pub median: f64,
-    /// The lowest.
+    /// The lowest value.
     pub lowest: f64,
-    /// The highest.
+    /// The highest value.
     pub highest: f64,
-    /// How many rounds have it.
+    /// Number of rounds that have this figure.
     pub rounds: usize,
 }
 
-/// What targets are compared by. Latencies are in microseconds.
+/// A metric by which targets are compared. Latencies are in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Figure {
@@ -92,7 +92,7 @@ pub enum Figure {
     AckP99Us,
     /// 99.9th percentile from send to acknowledgement.
     AckP999Us,
-    /// The longest from send to acknowledgement.
+    /// Maximum from send to acknowledgement.
     AckMaxUs,
     /// Median from send to consumer.
     EndToEndP50Us,
@@ -105,7 +105,7 @@ pub enum Figure {
 }
 
 impl Figure {
-    /// All of them.
+    /// All figures.
     pub const ALL: [Self; 8] = [
         Self::AckP50Us,
         Self::AckP99Us,
@@ -117,7 +117,7 @@ impl Figure {
         Self::MegabytesPerSecond,
     ];
 
-    /// What a run says of it; `None` where there are not enough samples.
+    /// Returns this figure for `run`, or `None` if there are not enough samples.
     pub fn of(self, run: &Run) -> Option<f64> {
         let (ack, end_to_end) = (&run.send_to_ack.summary, run.end_to_end.as_ref().map(|it| &it.summary));
         match self {
@@ -134,7 +134,7 @@ impl Figure {
 }
 
 impl Spread {
-    /// The spread of `figures`, to three decimals; `None` without any.
+    /// Returns the spread of `figures`, rounded to three decimals, or `None` if there are none.
     pub fn of(figures: impl IntoIterator<Item = f64>) -> Option<Self> {
         let mut figures: Vec<f64> = figures.into_iter().filter(|figure| figure.is_finite()).collect();
         let median = median(&mut figures)?;
@@ -149,7 +149,7 @@ impl Spread {
 }
 
 impl Comparison {
-    /// What follows from `slots`; also from those so far, where a comparison was interrupted.
+    /// Builds a comparison from `slots`, which may be incomplete if it was interrupted.
     pub fn new(command: String, scenario: Scenario, limit: Option<String>, slots: Vec<Slot>) -> Self {
         let targets = TargetFigures::of(&slots);
         let ratios = ratios(&slots, &targets, limit.as_deref());
@@ -165,7 +165,7 @@ impl From<Measured> for Comparison {
 }
 
 impl TargetFigures {
-    /// Each target of `slots`, in the order in which they first appear.
+    /// Computes the figures of each target in `slots`, in order of first appearance.
     pub fn of(slots: &[Slot]) -> Vec<Self> {
         let mut targets: Vec<Self> = Vec::new();
         for slot in slots {
@@ -193,14 +193,14 @@ fn ratios(slots: &[Slot], targets: &[TargetFigures], limit: Option<&str>) -> Vec
             continue;
         }
         let before = targets[..place].iter().map(|other| other.target.as_str());
-        // The limit may have been measured last; it is what all are compared with nevertheless.
+        // Every target is compared with the limit, even if the limit was measured last.
         let others = limit.into_iter().chain(before.filter(|other| limit != Some(other)));
         ratios.extend(others.map(|other| ratio(slots, target, other)));
     }
     ratios
 }
 
-/// Paired by round: what the machine did meanwhile happened to both.
+/// Computes ratios paired by round, so that changes in machine conditions affect both targets.
 fn ratio(slots: &[Slot], target: &str, to: &str) -> Ratio {
     let run = |round: u32, name: &str| {
         let mut runs = slots.iter().filter(|slot| slot.round == round).map(|slot| &slot.run);

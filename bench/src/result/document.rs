@@ -1,4 +1,4 @@
-//! A result as a file: its kind, and the version of the schema that it was written with.
+//! The top level of a result file: its kind and schema version.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Comparison, Run, Sweep};
 
-/// The version that is written. It rises when a field changes its meaning, not when one is added.
+/// The schema version that is written. It increases when a field changes its meaning, not when one is added.
 pub const SCHEMA_VERSION: u32 = 1;
 
 /// The content of a result file.
@@ -19,13 +19,13 @@ pub struct Document {
     pub content: Content,
 }
 
-/// A result of any kind; the field `kind` says of which.
+/// A result of any kind, tagged by the field `kind`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Content {
     /// One load on one target.
     Run(Box<Run>),
-    /// Several targets in turns.
+    /// Alternating runs of several targets.
     Comparison(Comparison),
     /// One parameter varied.
     Sweep(Sweep),
@@ -34,22 +34,22 @@ pub enum Content {
 /// Why a file cannot be read as a result.
 #[derive(Debug)]
 pub enum DocumentError {
-    /// No JSON, or JSON of something else.
+    /// The file is not JSON, or not a result document.
     NoResult(serde_json::Error),
-    /// Written by a later version, with another meaning.
+    /// The file uses a newer, incompatible schema.
     Newer {
-        /// The version that it was written with.
+        /// The file's schema version.
         schema_version: u32,
     },
 }
 
 impl Document {
-    /// A document of this version.
+    /// Creates a document with the current schema version.
     pub fn new(content: Content) -> Self {
         Self { schema_version: SCHEMA_VERSION, content }
     }
 
-    /// All runs in it, in the order in which they were measured.
+    /// Returns all runs in the document, in measurement order.
     pub fn runs(&self) -> Vec<&Run> {
         match &self.content {
             Content::Run(run) => vec![run],
@@ -60,10 +60,10 @@ impl Document {
         }
     }
 
-    /// Reads a document of this version or an earlier one.
+    /// Parses a document of the current or an earlier schema version.
     ///
     /// # Errors
-    /// When `json` is no result, or one of a later version.
+    /// Fails if `json` is not a result document or has a newer schema version.
     pub fn parse(json: &[u8]) -> Result<Self, DocumentError> {
         #[derive(Deserialize)]
         struct Version {

@@ -8,14 +8,14 @@ use hdrhistogram::Histogram;
 use hdrhistogram::serialization::{Deserializer, Serializer, V2DeflateSerializer};
 use serde::{Deserialize, Serialize};
 
-/// A histogram in HdrHistogram's compressed V2 encoding, as Base64: what also stands in the lines of an `.hlog` file.
+/// A histogram in HdrHistogram's compressed V2 encoding, as Base64. The lines of an `.hlog` file use the same form.
 ///
-/// It is decoded when it is drawn, since a long comparison holds hundreds. Empty text is a histogram without samples.
+/// It is decoded only when drawn, because a long comparison holds hundreds. An empty string is a histogram without samples.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct EncodedHistogram(String);
 
-/// Text that is no histogram.
+/// The error for text that is not a valid histogram.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DamagedHistogram {
     why: String,
@@ -28,15 +28,15 @@ impl DamagedHistogram {
 }
 
 impl EncodedHistogram {
-    /// Text that stood elsewhere, such as in a log.
+    /// Wraps encoded text from another source, such as a log.
     pub(super) fn from_text(text: &str) -> Self {
         Self(text.to_owned())
     }
 
-    /// The histogram itself, in nanoseconds.
+    /// Decodes the histogram, whose values are in nanoseconds.
     ///
     /// # Errors
-    /// When the text is no Base64, or its bytes no histogram.
+    /// Fails if the text is not Base64 or does not encode a histogram.
     pub fn decode(&self) -> Result<Histogram<u64>, DamagedHistogram> {
         if self.0.is_empty() {
             return Ok(Histogram::new(3).expect("three significant digits are valid"));

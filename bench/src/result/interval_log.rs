@@ -10,14 +10,13 @@ use hdrhistogram::serialization::interval_log::{
 
 use super::{DamagedHistogram, Run};
 
-/// The largest latency of an interval stands beside its histogram in milliseconds.
+/// The log states each interval's maximum latency in milliseconds.
 const NANOSECONDS_PER_MILLISECOND: f64 = 1e6;
 
-/// The latencies of `run`, one interval for each kind, tagged `send_to_ack`, `end_to_end` and `lateness`; in
-/// nanoseconds.
+/// Writes the latencies of `run` in nanoseconds, as one interval per kind, tagged `send_to_ack`, `end_to_end` and `lateness`.
 ///
 /// # Errors
-/// When one of its histograms is damaged.
+/// Fails if one of the run's histograms is corrupt.
 pub fn write_interval_log(run: &Run) -> Result<Vec<u8>, DamagedHistogram> {
     let kinds = [
         ("send_to_ack", Some(&run.send_to_ack)),
@@ -49,11 +48,10 @@ pub fn write_interval_log(run: &Run) -> Result<Vec<u8>, DamagedHistogram> {
     Ok(log)
 }
 
-/// The histograms of an `.hlog` file with their tags; those without one have an empty tag. Intervals of the same tag are
-/// added up.
+/// Reads the histograms of an `.hlog` file with their tags; untagged ones get an empty tag. Intervals with the same tag are summed.
 ///
 /// # Errors
-/// When a line is no interval, or its histogram is damaged.
+/// Fails if a line is not a valid interval or its histogram is corrupt.
 pub fn read_interval_log(log: &[u8]) -> Result<Vec<(String, Histogram<u64>)>, DamagedHistogram> {
     let mut all: Vec<(String, Histogram<u64>)> = Vec::new();
     for entry in IntervalLogIterator::new(log) {

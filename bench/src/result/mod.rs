@@ -1,9 +1,9 @@
-//! What a measurement leaves behind: one document a file, complete enough to draw everything again years later.
+//! The result file format: one document per file, complete enough to redraw every chart years later.
 //!
-//! [`Run`] is one load on one target. [`Comparison`] and [`Sweep`] are runs in turns, of several targets and along one
-//! parameter. Fields are only ever added, with `#[serde(default)]`; a document of each kind is kept in
-//! `bench/tests/fixtures/` and read for ever. What follows from the runs (medians, ratios) is written for those who read
-//! the file with other programs, and computed again when it is read here, so that it cannot disagree with them.
+//! [`Run`] is one load on one target. [`Comparison`] holds alternating runs of several targets, and [`Sweep`] repeats them along one
+//! parameter. Fields are only ever added, with `#[serde(default)]`; a document of each kind is kept in `bench/tests/fixtures/` and must
+//! stay readable. Derived values (medians, ratios) are written for other programs, and recomputed on reading so that they cannot disagree
+//! with the runs.
 
 mod comparison;
 mod document;

@@ -1,4 +1,4 @@
-//! One load on one target, and all that its figures have to be read with.
+//! The result of one load on one target, with the context needed to interpret its figures.
 
 use std::collections::BTreeMap;
 
@@ -8,68 +8,67 @@ use super::EncodedHistogram;
 use crate::host::Host;
 use crate::latency::{Latencies, LatencySummary};
 
-/// A scenario as it was given, defaults filled in, seed included: the keys of a scenario file and their values.
+/// The keys and values of a scenario, including defaults and the seed.
 ///
-/// It is kept as data, not as the type that the generator runs, so that scenarios of every version can be read.
+/// It is stored as untyped data, rather than as the generator's type, so that scenarios of every version can be read.
 pub type Scenario = serde_json::Map<String, serde_json::Value>;
 
-/// One load on one target. Counts and figures are of the measured window unless they say otherwise.
+/// The result of one load on one target. Counts and figures cover the measured window unless stated otherwise.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Run {
-    /// What measured.
+    /// The load generator's build.
     pub generator: Generator,
-    /// The machine that measured, and the disk of the directory that it was told of.
+    /// The generator's machine, and the disk of the directory that it was given.
     pub host: Host,
     /// When the run began, in milliseconds since the Unix epoch.
     pub started_unix_ms: i64,
-    /// What to type to repeat it.
+    /// The command line that repeats the run.
     pub command: String,
-    /// What was to be done.
+    /// The scenario that was run.
     pub scenario: Scenario,
-    /// What was measured.
+    /// The target that was measured.
     pub target: MeasuredTarget,
-    /// Time before the figures begin.
+    /// Length of the warm-up.
     pub warm_up_seconds: f64,
-    /// Time that the figures are of.
+    /// Length of the measured window.
     pub measured_seconds: f64,
-    /// The schedule of an open loop; `None` where requests left as soon as there was room for them.
+    /// The scheduled rate of an open loop; `None` if requests were sent as fast as the in-flight limit allowed.
     pub offered_records_per_second: Option<f64>,
-    /// What became of the requests, warm-up included.
+    /// Request outcomes, including the warm-up.
     pub requests: Requests,
-    /// Connections of producers that were lost with a node of a cluster; `None` where none was.
+    /// Producer connections lost because a cluster node failed; `None` if there were none.
     #[serde(default)]
     pub outages: Option<Outages>,
-    /// What was acknowledged.
+    /// Throughput of acknowledged records.
     pub produced: Throughput,
-    /// What consumers received, all of them together; `None` without consumers.
+    /// Total throughput of all consumers; `None` without consumers.
     pub consumed: Option<Throughput>,
-    /// From when a record was due to when its acknowledgement was read; to the end of the run where none came.
+    /// Time from when a record was due until its acknowledgement was read, or until the end of the run if none arrived.
     pub send_to_ack: LatencyResult,
-    /// From when a record was due to when a consumer had it, to the end of the run where none had; `None` without consumers.
+    /// Time from when a record was due until a consumer received it, or until the end of the run if none did; `None` without consumers.
     pub end_to_end: Option<LatencyResult>,
-    /// How late the generator itself sent what was due: part of both latencies. Empty where there was no schedule.
+    /// The generator's own delay in sending due records, which is included in both latencies. Empty without a schedule.
     pub lateness: LatencyResult,
-    /// How long produce requests spent in each stage within the broker, all of its clients together; `None` where it was
-    /// not asked.
+    /// Time that produce requests from all clients spent in each broker stage; `None` if not requested.
     #[serde(default)]
     pub stages: Option<Vec<Stage>>,
     /// The measured window, second by second.
     pub seconds: Vec<Second>,
     /// How much of a core the hypervisor gave to others.
     pub stolen_cores: f64,
-    /// What the broker's processes used; `None` where they are not on this machine.
+    /// Resource usage of the broker's processes; `None` if they are not on this machine.
     pub broker: Option<ProcessUsage>,
-    /// What was acknowledged against what was found; `None` where nobody looked.
+    /// Comparison of the acknowledged records with those found; `None` if not checked.
     pub integrity: Option<Integrity>,
-    /// The generator was later than half of the median latency, or busy for more than nine tenths of the time: the figures
-    /// are more its own than the target's.
+    /// The generator's delay exceeded half of the median latency, or it was busy more than 90% of the time: the figures reflect the
+    /// generator more than the target.
     pub generator_bound: bool,
-    /// Which part of the time the generator had something to do, from 0 to 1; `None` where nobody looked.
+    /// Fraction of the time that the generator was busy, from 0 to 1; `None` if not recorded.
     #[serde(default)]
     pub generator_busy: Option<f64>,
-    /// The run was told to stop before its time.
+    /// The run was stopped early.
     pub interrupted: bool,
-    /// What a reader should know besides.
+    /// Additional notes for the reader.
     pub notes: Vec<String>,
 }
 
@@ -78,31 +77,31 @@ pub struct Run {
 pub struct Generator {
     /// The version of the kind.
     pub version: String,
-    /// The commit that it was built from, where that is known.
+    /// The commit that it was built from, if known.
     pub commit: Option<String>,
 }
 
-/// What was measured.
+/// The target of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MeasuredTarget {
-    /// The name that it goes by in tables and charts.
+    /// The target's name in tables and charts.
     pub name: String,
-    /// Where it was reached, as `scheme://HOST:PORT?…`.
+    /// The target's URL, as `scheme://HOST:PORT?…`.
     pub url: String,
-    /// Its version, as it says itself.
+    /// The version that the target reports.
     pub version: Option<String>,
-    /// What its acknowledgements mean.
+    /// What the target's acknowledgements guarantee.
     pub acknowledgement: Acknowledgement,
 }
 
-/// What an acknowledgement means: no latency can be compared without it.
+/// What an acknowledgement guarantees. Latencies cannot be compared without it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Acknowledgement {
     /// What a record survives once it is acknowledged.
     pub durability: Durability,
-    /// The same in the target's own terms, such as `acks=all, flush.messages=1`.
+    /// The guarantee in the target's own terms, such as `acks=all, flush.messages=1`.
     pub words: String,
-    /// Who says so.
+    /// The source of this information.
     pub stated_by: StatedBy,
 }
 
@@ -114,81 +113,81 @@ pub enum Durability {
     Synced,
     /// In the memory of several nodes: survives the loss of one.
     Replicated,
-    /// Given to the operating system: survives the end of the broker's process, not a loss of power.
+    /// Passed to the operating system: survives a broker crash, but not a loss of power.
     Written,
     /// In the broker's memory: survives nothing.
     Memory,
-    /// Stored nowhere: a target that costs nothing, to measure the generator with.
+    /// Not stored: a zero-cost target for measuring the generator itself.
     Discarded,
-    /// Nobody can tell.
+    /// The durability is unknown.
     Unknown,
 }
 
-/// Who says what an acknowledgement means.
+/// The source of an acknowledgement's description.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StatedBy {
-    /// The broker, asked for its configuration.
+    /// The configuration reported by the broker.
     Broker,
-    /// Whoever gave the target's URL: the broker cannot be asked.
+    /// The target's URL, because the broker cannot be queried.
     Url,
 }
 
-/// What became of the requests, each of one batch of records; warm-up included.
+/// Request outcomes, including the warm-up. Each request carries one batch of records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Requests {
-    /// Sent.
+    /// Requests sent.
     pub sent: u64,
-    /// Answered with yes.
+    /// Requests acknowledged.
     pub acknowledged: u64,
-    /// Answered with no.
+    /// Requests rejected.
     pub refused: u64,
-    /// Without an answer when the run was over.
+    /// Requests without a response at the end of the run.
     pub unanswered: u64,
-    /// Due and never sent, because too many had no answer.
+    /// Due but never sent, because too many requests were outstanding.
     pub unsent: u64,
-    /// How often each error was answered.
+    /// Number of responses with each error.
     pub errors: BTreeMap<String, u64>,
 }
 
-/// Connections of producers that were lost and made again, warm-up included.
+/// Producer connections that were lost and re-established, including during the warm-up.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Outages {
-    /// How often one was lost.
+    /// Number of connection losses.
     pub count: u64,
-    /// The longest time in which nothing was acknowledged on one of them.
+    /// The longest time without an acknowledgement on an affected connection.
     pub longest_seconds: f64,
 }
 
-/// Records that went one way.
+/// The amount and rate of records produced or consumed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Throughput {
-    /// Within the measured window.
+    /// Records within the measured window.
     pub records: u64,
-    /// Their keys and values.
+    /// Bytes of their keys and values.
     pub bytes: u64,
-    /// The first of these a second.
+    /// Records per second.
     pub records_per_second: f64,
-    /// The second of these a second, in millions.
+    /// Millions of bytes per second.
     pub megabytes_per_second: f64,
 }
 
 /// Latencies of one kind.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LatencyResult {
-    /// The figures that there are enough samples for.
+    /// The figures for which there are enough samples.
     #[serde(flatten)]
     pub summary: LatencySummary,
-    /// All of them, in nanoseconds.
+    /// All samples, in nanoseconds.
     pub histogram: EncodedHistogram,
 }
 
-/// What a broker does with a produce request on the way to its acknowledgement, by its own count.
+/// One stage in a broker's handling of a produce request, as measured by the broker.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Stage {
-    /// Its name, such as `write`; `total` is all of them together.
+    /// The stage's name, such as `write`; `total` covers all stages.
     pub stage: String,
-    /// Of those that ended within the measured window.
+    /// Latencies of the requests that completed within the measured window.
     #[serde(flatten)]
     pub latency: LatencyResult,
 }
@@ -196,74 +195,74 @@ pub struct Stage {
 /// One second of the measured window.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Second {
-    /// When it ended, in seconds since the window began; the last one may be shorter than the others.
+    /// End of this interval, in seconds since the window began. The last interval may be shorter.
     pub ended_at: f64,
     /// Records acknowledged.
     pub produced_records: u64,
     /// Records that consumers received.
     pub consumed_records: u64,
-    /// Of the records due in this second.
+    /// Acknowledgement latency of the records due in this second.
     pub send_to_ack: LatencySummary,
-    /// Of the records due in this second.
+    /// End-to-end latency of the records due in this second.
     pub end_to_end: LatencySummary,
-    /// Of the requests due in this second.
+    /// The generator's delay for the requests due in this second.
     pub lateness: LatencySummary,
     /// How much of a core the hypervisor gave to others.
     pub stolen_cores: f64,
-    /// What the broker's processes used, in cores; `None` where they are not on this machine.
+    /// CPU usage of the broker's processes, in cores; `None` if they are not on this machine.
     pub broker_cores: Option<f64>,
 }
 
-/// What the broker's processes used, from `/proc`.
+/// Resource usage of the broker's processes, from `/proc`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ProcessUsage {
-    /// The processes.
+    /// The process IDs.
     pub pids: Vec<u32>,
     /// Processor time, in seconds.
     pub cpu_seconds: f64,
-    /// Resident memory at its largest.
+    /// Peak resident memory.
     pub resident_bytes: u64,
     /// How often a thread slept or waited.
     pub context_switches_voluntary: u64,
-    /// How often a thread was made to give way.
+    /// How often a thread was preempted.
     pub context_switches_involuntary: u64,
-    /// Bytes that went to disks on their behalf.
+    /// Bytes written to disk by the processes.
     pub disk_write_bytes: u64,
 }
 
-/// What was acknowledged against what was found.
+/// Comparison of the acknowledged records with those that readers found.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Integrity {
     /// Records acknowledged, warm-up included.
     pub acknowledged_records: u64,
-    /// How many readers were to find each of them; 0 where nobody noted it.
+    /// Number of readers expected to find each record; 0 if not recorded.
     #[serde(default)]
     pub readers: u64,
-    /// Records found, by consumers or by reading all back. This and the counts below are of all readers together.
+    /// Records found by consumers or by reading back. This and the following counts are totals over all readers.
     pub found_records: u64,
     /// Records that were acknowledged but not found.
     pub lost_records: u64,
-    /// Acknowledged, and not reached when the run was over: readers were still on their way.
+    /// Acknowledged but not yet reached, because readers were still reading when the run ended.
     #[serde(default)]
     pub unread_records: u64,
-    /// Acknowledged, and not handed out to a reader that waited for them at the end: lost, or the broker paused.
+    /// Acknowledged but not delivered to a reader that waited for them at the end: either lost, or the broker paused.
     #[serde(default)]
     pub withheld_records: u64,
     /// Found more often than they were sent.
     pub duplicated_records: u64,
-    /// Found behind a later one of the same producer and partition.
+    /// Found after a later record of the same producer and partition.
     pub out_of_order_records: u64,
 }
 
 impl Integrity {
-    /// Whether every acknowledgement was true.
+    /// Returns whether no record was lost, duplicated or reordered.
     pub fn holds(&self) -> bool {
         self.lost_records == 0 && self.duplicated_records == 0 && self.out_of_order_records == 0
     }
 }
 
 impl Throughput {
-    /// What `records` of `bytes` together are over `seconds`; nothing a second where those are 0.
+    /// Computes the throughput of `records` totalling `bytes` over `seconds`. The rates are 0 if `seconds` is 0.
     pub fn new(records: u64, bytes: u64, seconds: f64) -> Self {
         let per_second =
             |count: f64| if seconds > 0.0 { crate::figures::rounded(count / seconds) } else { 0.0 };

@@ -1,24 +1,24 @@
-//! One parameter varied, everything else as it was: how cost grows.
+//! The result of varying one scenario parameter, which shows how cost scales.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Scenario, Slot};
 
-/// The same load along one parameter.
+/// Results of one load at several values of a parameter.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Sweep {
-    /// What to type to repeat it.
+    /// The command line that repeats the sweep.
     pub command: String,
-    /// What was to be done at each point, but for the parameter.
+    /// The scenario run at each point, apart from the swept parameter.
     pub scenario: Scenario,
     /// The key of the scenario that was varied, such as `partitions`.
     pub parameter: String,
-    /// The target that is this host's physical limit, the bare durable echo, where it took part.
+    /// Name of the target that represents this host's physical limit (the bare durable echo), if it was included.
     #[serde(default)]
     pub limit: Option<String>,
-    /// In the order in which they were measured.
+    /// The points, in measurement order.
     pub points: Vec<Point>,
-    /// What went wrong in the slot behind them, if anything did: there are fewer than there should be.
+    /// The error that ended the sweep early, if any. The remaining slots are then missing.
     #[serde(default)]
     pub failure: Option<String>,
 }
@@ -28,6 +28,6 @@ pub struct Sweep {
 pub struct Point {
     /// The value, in the unit that the scenario's key names.
     pub value: f64,
-    /// The targets in turns, as in a comparison.
+    /// The targets' alternating runs, as in a comparison.
     pub slots: Vec<Slot>,
 }

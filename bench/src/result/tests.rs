@@ -1,4 +1,4 @@
-//! Documents of every kind that were written once are read for ever.
+//! Tests that previously written documents of every kind remain readable.
 
 use serde_json::Value;
 
@@ -10,7 +10,7 @@ const KEPT: [(&str, &str); 3] = [
     ("sweep", include_str!("../../tests/fixtures/result-sweep.json")),
 ];
 
-/// What `kept` says and `written` does not, as a path.
+/// Returns the path of a value that `kept` has and `written` lacks.
 fn missing(kept: &Value, written: &Value, path: &str) -> Option<String> {
     match (kept, written) {
         (Value::Object(kept), Value::Object(written)) => kept.iter().find_map(|(key, value)| {
@@ -58,7 +58,7 @@ fn what_follows_from_the_runs_is_computed_again() {
     assert_eq!(pairs, [(ringmain, echo), (kafka, echo), (kafka, ringmain)]);
 }
 
-/// The machine was three times slower in the second round, for both: the ratio does not care.
+/// Both targets were three times slower in the second round, which must not affect the ratio.
 #[test]
 fn ratios_are_paired_by_round() {
     let Content::Comparison(mut comparison) =

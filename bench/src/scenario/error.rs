@@ -1,25 +1,25 @@
-//! Why a scenario cannot be run.
+//! Errors from parsing and validating a scenario.
 
 use std::fmt;
 
-/// Below this two names have hardly anything in common.
+/// Minimum similarity for suggesting a key name.
 const ALIKE_MIN: f64 = 0.8;
 
-/// Why a scenario cannot be run.
+/// The reason that a scenario is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ScenarioError {
-    /// The file cannot be understood.
+    /// The file cannot be parsed.
     File {
-        /// Which line, from 1, where that is known.
+        /// The line number, starting at 1, if known.
         line: Option<usize>,
-        /// What is wrong there.
+        /// Description of the problem.
         message: String,
     },
-    /// A value that makes no sense.
+    /// A value is invalid.
     Value {
-        /// Its key.
+        /// The value's key.
         key: &'static str,
-        /// What it has to be.
+        /// The allowed values.
         wanted: &'static str,
     },
 }
@@ -43,12 +43,12 @@ impl ScenarioError {
     }
 }
 
-/// The key that serde does not know, and the rest of its message, which names those it knows.
+/// Splits serde's unknown-field message into the key and the remainder, which lists the known keys.
 fn unknown_key(message: &str) -> Option<(&str, &str)> {
     message.strip_prefix("unknown field `")?.split_once('`')
 }
 
-/// The name in backquotes within `known` that is most like `key`, if one is at all.
+/// Returns the backquoted name in `known` that is most similar to `key`, if any is similar enough.
 fn nearest<'a>(key: &str, known: &'a str) -> Option<&'a str> {
     let names = known.split('`').skip(1).step_by(2);
     let alike = names.map(|name| (strsim::jaro_winkler(key, name), name));

@@ -1,4 +1,4 @@
-//! Which keys records have, and so which partitions they go to.
+//! The distribution of record keys, which determines the records' partitions.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,28 +10,28 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum Keys {
-    /// No keys: producers take their partitions in turns.
+    /// No keys: producers write to their partitions round-robin.
     #[default]
     None,
-    /// So many keys, each as likely.
+    /// This many keys, all equally likely.
     Uniform(u64),
-    /// So many keys, of which few are used most: the one of rank `n` in proportion to `1 / n ^ exponent`.
+    /// A skewed distribution: the key of rank `n` is used in proportion to `1 / n ^ exponent`.
     Zipf {
-        /// How many keys.
+        /// Number of keys.
         count: u64,
-        /// 0 is uniform; 1 is what words and users usually do.
+        /// 0 is uniform; 1 is typical of word frequencies and user activity.
         exponent: f64,
     },
     /// One key for all records, and so one partition of each topic.
     Hot,
-    /// The same with a key that people can read: `sale-item-123`.
+    /// One human-readable key for all records: `sale-item-123`.
     Item,
-    /// That key with the number of its producer behind it.
+    /// The key `sale-item-123` with the producer's number appended.
     SaltedItem,
 }
 
 impl Keys {
-    /// What draws the number of a key; `None` where records have none.
+    /// Returns the sampler of key numbers, or `None` if records have no keys.
     pub(crate) fn chooser(self) -> Option<KeyChooser> {
         match self {
             Self::None => None,
@@ -45,7 +45,7 @@ impl Keys {
         }
     }
 
-    /// The key of that number, written into `room`. All of one kind are as long.
+    /// Returns the key for `number`, using the given buffer. All keys of one kind have the same length.
     pub(crate) fn spell(self, number: u64, room: &mut KeyRoom) -> &[u8] {
         const SALTED: &KeyRoom = b"sale-item-123-0000";
         const SALT_DIGITS: usize = 4;
@@ -67,10 +67,10 @@ impl Keys {
     }
 }
 
-/// Room for the longest key.
+/// A buffer large enough for the longest key.
 pub(crate) type KeyRoom = [u8; 18];
 
-/// Draws the numbers of keys.
+/// Samples key numbers.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum KeyChooser {
     Uniform(u64),

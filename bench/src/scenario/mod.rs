@@ -1,4 +1,4 @@
-//! What is to be done to a target: one struct, whether it comes from a file or from flags.
+//! The load to run against a target, as one struct shared by scenario files and flags.
 
 mod error;
 mod keys;
@@ -18,73 +18,70 @@ pub(crate) use keys::{KeyChooser, KeyRoom};
 pub(crate) use record_bytes::LengthChooser;
 pub use record_bytes::RecordBytes;
 
-/// Streams of records, one a producer and partition, that are told apart.
+/// Maximum number of tracked record streams. There is one per producer and partition.
 const STREAMS_MAX: u64 = 1 << 20;
 const CONNECTIONS_MAX: u32 = 10_000;
-/// What one producer keeps in flight where it shall saturate its target.
+/// Bytes that each producer keeps in flight to saturate the target.
 const SATURATING_BYTES: u64 = 4 << 20;
-/// Unanswered requests of a producer where a schedule says when they leave.
+/// Maximum outstanding requests per producer; the default in an open loop.
 const IN_FLIGHT_MAX: u32 = 4096;
 /// How long acknowledgements and consumers may take after the last record was due.
 const DRAIN: Duration = Duration::from_secs(5);
 
-/// A load: how much of what, for how long. Every key has a default; together they are a light load on one partition.
+/// Describes a load: its records, rate and duration. Every key has a default; the defaults are a light load on one partition.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Scenario {
-    /// Records a second, all producers together, on a schedule that no slow answer moves; `None`: whenever an answer
-    /// makes room.
+    /// Total records per second, on a fixed schedule that slow responses do not affect; `None` to send whenever a response frees capacity.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rate: Option<f64>,
-    /// How records of a schedule follow one another.
+    /// How scheduled records are spaced in time.
     pub arrivals: Arrivals,
-    /// Without a rate: send as much as the target takes, with up to 4 MiB of each producer unanswered. Latencies are then
-    /// those of a queue.
+    /// Without a rate, send as much as the target accepts, with up to 4 MiB outstanding per producer. Latencies then reflect queueing.
     pub saturate: bool,
-    /// Requests that each producer keeps unanswered at most; 1 without a rate, and 4,096 with one, unless given.
+    /// Maximum outstanding requests per producer. Defaults to 1 without a rate and 4,096 with one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub in_flight: Option<u32>,
     /// Length of the records' values.
     pub record_bytes: RecordBytes,
-    /// Which keys the records have.
+    /// The distribution of record keys.
     pub keys: Keys,
-    /// Records of one request at most; without a rate, exactly.
+    /// Maximum records per request; without a rate, the exact number.
     pub batch_records: u32,
-    /// How long a record of a schedule waits for others to share its request, in milliseconds.
+    /// How long a scheduled record waits to be batched with others, in milliseconds.
     pub linger_ms: f64,
     /// How batches are compressed: `none`, `gzip`, `snappy`, `lz4` or `zstd`.
     #[serde(with = "codec_name")]
     pub compression: Codec,
-    /// Every record has a header `traceparent`, and so many in a hundred are sampled; `None`: no headers. Ringmain and Kafka only.
+    /// Gives every record a `traceparent` header and marks this percentage as sampled; `None` for no headers. Ringmain and Kafka only.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sampled_percent: Option<f64>,
-    /// Which acknowledgement is waited for; a target's URL may say otherwise.
+    /// The acknowledgement to wait for. A target's URL may override it.
     pub acks: Acks,
-    /// Topics of the run's own.
+    /// Number of topics created for the run.
     pub topics: u32,
     /// Partitions of each topic.
     pub partitions: u32,
-    /// Copies of each record, on as many nodes of a cluster, of which more than half have to keep up (`min.insync.replicas`);
-    /// `None`: as many as the broker keeps by itself.
+    /// Replication factor; a majority of the replicas must be in sync (`min.insync.replicas`). `None` uses the broker's default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replicas: Option<u16>,
-    /// Producers, each with a connection to every address that its partitions have.
+    /// Number of producers. Each connects to every address that serves one of its partitions.
     pub producers: u32,
-    /// Consumers that share the partitions between them.
+    /// Number of consumers, which split the partitions between them.
     pub consumers: u32,
-    /// Records a second that each of them works off: it asks for more only then. `None`: as fast as they come. What is left when the
-    /// time is over is read at once, and booked for when it would have been done.
+    /// Records per second that each consumer processes before it fetches more; `None` for no limit. Any backlog at the end is read
+    /// immediately and recorded at the time it would have been processed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub consumer_rate: Option<f64>,
-    /// How many times as many consumers there are: each such set reads everything.
+    /// Number of consumer sets, each of which reads everything.
     pub fan_out: u32,
-    /// Consumers that begin to read from the start in the middle of the run, beside live traffic.
+    /// Consumers that start reading from the beginning partway through the run, alongside live traffic.
     pub catch_up_readers: u32,
-    /// Connections that are greeted and then left alone.
+    /// Connections that complete the handshake and then stay idle.
     pub idle_connections: u32,
-    /// Time before anything is measured, in seconds.
+    /// Length of the warm-up, in seconds.
     pub warm_up_seconds: f64,
-    /// Time that is measured, in seconds.
+    /// Length of the measured window, in seconds.
     pub duration_seconds: f64,
     /// Makes sizes, keys and random arrivals repeatable.
     pub seed: u64,
@@ -121,20 +118,20 @@ impl Default for Scenario {
 }
 
 impl Scenario {
-    /// Reads a scenario file.
+    /// Parses a scenario file.
     ///
     /// # Errors
-    /// When `text` is no TOML, has a key that there is not, or a value that makes no sense.
+    /// Fails if `text` is not valid TOML, or has an unknown key or an invalid value.
     pub fn parse(text: &str) -> Result<Self, ScenarioError> {
         let scenario: Self = toml::from_str(text).map_err(|error| ScenarioError::from_toml(&error, text))?;
         scenario.check()?;
         Ok(scenario)
     }
 
-    /// The same scenario with one key changed; `value` as it would stand in a file, with or without quotes.
+    /// Returns a copy with one key changed. `value` is written as in a file, with or without quotes.
     ///
     /// # Errors
-    /// When there is no such key, or the value makes no sense.
+    /// Fails if the key is unknown or the value is invalid.
     pub fn with(&self, key: &str, value: &str) -> Result<Self, ScenarioError> {
         let mut table = toml::Table::try_from(self).expect("a scenario is a table");
         let line = format!("{key} = {value}");
@@ -143,7 +140,7 @@ impl Scenario {
         Self::parse(&table.to_string())
     }
 
-    /// The scenario as results keep it.
+    /// Converts the scenario to the form stored in results.
     pub(crate) fn to_data(&self) -> crate::result::Scenario {
         match serde_json::to_value(self) {
             Ok(serde_json::Value::Object(data)) => data,
@@ -151,10 +148,10 @@ impl Scenario {
         }
     }
 
-    /// Refuses what makes no sense.
+    /// Validates the scenario.
     ///
     /// # Errors
-    /// Names the key and what it has to be.
+    /// Returns an error that names the invalid key and its allowed values.
     pub fn check(&self) -> Result<(), ScenarioError> {
         let streams = u64::from(self.producers) * u64::from(self.partitions) * u64::from(self.topics);
         let request_bytes = u64::from(self.record_bytes.largest()) * u64::from(self.batch_records);
@@ -208,10 +205,10 @@ impl Scenario {
         }
     }
 
-    /// Refuses records that are too short to be told apart by whoever reads them.
+    /// Checks that records are long enough for readers to identify them.
     ///
     /// # Errors
-    /// Names the key and what it has to be.
+    /// Returns an error that names the invalid key and its allowed values.
     pub fn check_readable(&self) -> Result<(), ScenarioError> {
         if self.record_bytes.smallest() >= crate::stamp::STAMP_BYTES as u32 {
             return Ok(());
@@ -220,7 +217,7 @@ impl Scenario {
         Err(ScenarioError::Value { key: "record_bytes", wanted })
     }
 
-    /// The mode, as people name it.
+    /// Returns the display name of the load mode.
     pub fn mode(&self) -> &'static str {
         match (self.rate, self.saturate) {
             (Some(_), _) => "open loop",
@@ -229,7 +226,7 @@ impl Scenario {
         }
     }
 
-    /// When requests leave, and for how long.
+    /// Returns the pacing and duration of the load.
     pub(crate) fn load(&self) -> Load {
         let request_bytes = self.record_bytes.mean() * f64::from(self.batch_records);
         let pace = match self.rate {
@@ -259,7 +256,7 @@ impl Scenario {
     }
 }
 
-/// A codec in a file goes by the name that Kafka gives it.
+/// Serializes a codec by its Kafka name.
 mod codec_name {
     use ringmain_wire::batch::Codec;
     use serde::de::Error;

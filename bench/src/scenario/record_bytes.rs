@@ -1,4 +1,4 @@
-//! How long records are: one length, a range, or a few lengths with weights.
+//! The distribution of record sizes: fixed, a range, or weighted.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,7 +7,7 @@ use rand::distr::weighted::WeightedIndex;
 use rand_distr::Distribution;
 use serde::{Deserialize, Serialize};
 
-/// Above this a record does not fit any broker's request.
+/// Larger records do not fit in any broker's request.
 const BYTES_MAX: u32 = 16 << 20;
 
 /// Length of the records' values: `1024`, `100-2000` (every length as likely), or `100:9,10000:1` (nine records of 100
@@ -15,15 +15,15 @@ const BYTES_MAX: u32 = 16 << 20;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Written", into = "Written")]
 pub enum RecordBytes {
-    /// All as long.
+    /// One fixed length.
     Fixed(u32),
-    /// From the first to the second.
+    /// Uniformly distributed over an inclusive range.
     Uniform(u32, u32),
-    /// Lengths and how many records have them in proportion.
+    /// Lengths with their relative weights.
     Weighted(Vec<(u32, u32)>),
 }
 
-/// As it stands in a file: a number, or text.
+/// The serialized form: a number or a string.
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]
 enum Written {
@@ -32,7 +32,7 @@ enum Written {
 }
 
 impl RecordBytes {
-    /// The shortest there is.
+    /// Returns the smallest possible length.
     pub fn smallest(&self) -> u32 {
         match self {
             Self::Fixed(bytes) | Self::Uniform(bytes, _) => *bytes,
@@ -40,7 +40,7 @@ impl RecordBytes {
         }
     }
 
-    /// The longest there is.
+    /// Returns the largest possible length.
     pub fn largest(&self) -> u32 {
         match self {
             Self::Fixed(bytes) | Self::Uniform(_, bytes) => *bytes,
@@ -61,7 +61,7 @@ impl RecordBytes {
         }
     }
 
-    /// What draws lengths.
+    /// Returns a sampler of lengths.
     pub(crate) fn chooser(&self) -> LengthChooser {
         match self {
             Self::Fixed(bytes) => LengthChooser::Uniform(*bytes, *bytes),
@@ -75,7 +75,7 @@ impl RecordBytes {
     }
 }
 
-/// Draws lengths.
+/// Samples record lengths.
 #[derive(Clone, Debug)]
 pub(crate) enum LengthChooser {
     Uniform(u32, u32),

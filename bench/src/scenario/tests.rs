@@ -1,4 +1,4 @@
-//! Scenarios from files: what they say, and what is refused by which words.
+//! Tests parsing of scenario files and the error messages for invalid ones.
 
 use chacha20::ChaCha8Rng;
 use chacha20::rand_core::SeedableRng;
@@ -71,7 +71,7 @@ fn lengths_and_keys_are_drawn_as_they_were_described() {
 
     let zipf = Keys::Zipf { count: 1_000, exponent: 1.0 }.chooser().unwrap();
     let first = (0..10_000).filter(|_| zipf.choose(0, &mut random) == 1).count();
-    // The harmonic number of 1,000 is 7.49: the first of the keys has that part of all records.
+    // The 1,000th harmonic number is 7.49, so the first key gets 1/7.49 of all records.
     assert!((1_100..1_600).contains(&first), "{first}");
 }
 

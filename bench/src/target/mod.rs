@@ -251,7 +251,7 @@ impl ProduceOptions {
         match self.replicas {
             Some(2..) => {
                 let message =
-                    format!("{product} is measured with one copy of each record: leave replicas out");
+                    format!("{product} is measured with one replica of each record: leave replicas out");
                 Err(TargetError::Unsupported { message })
             }
             _ => Ok(()),

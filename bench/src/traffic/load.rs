@@ -1,43 +1,43 @@
-//! At what pace and for how long.
+//! The pacing and duration of a load.
 
 use std::time::Duration;
 
 use super::Arrivals;
 
-/// When records leave.
+/// Determines when records are sent.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Pace {
     /// On a schedule, spread over the producers; latency counts from when a record was due.
     OpenLoop {
-        /// Over all producers.
+        /// The total rate of all producers.
         records_per_second: f64,
-        /// How they follow one another.
+        /// How records are spaced in time.
         arrivals: Arrivals,
         /// Makes random arrivals repeatable.
         seed: u64,
     },
-    /// As soon as an answer makes room; latency counts from when a request was sent. Says what a target can take, not
-    /// what users of a busy one see.
+    /// As soon as a response frees capacity; latency counts from when a request was sent. Measures a target's capacity, not the latency
+    /// that its users see under load.
     ClosedLoop,
 }
 
-/// A pace, what shares a request, and how long it is kept up.
+/// The pacing, batching and duration of a load.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Load {
-    /// When records leave.
+    /// When records are sent.
     pub(crate) pace: Pace,
-    /// Requests that each producer may have without an answer.
+    /// Maximum outstanding requests per producer.
     pub(crate) unanswered_per_producer: u32,
-    /// Records of one request: at most on a schedule, exactly in a closed loop.
+    /// Records per request: the maximum in an open loop, the exact number in a closed loop.
     pub(crate) batch_records: u32,
-    /// How long a record of a schedule waits for others to share its request.
+    /// How long a scheduled record waits to be batched with others.
     pub(crate) linger: Duration,
-    /// Left out of every figure but the counts of requests.
+    /// Length of the warm-up, which is excluded from all figures except request counts.
     pub(crate) warm_up: Duration,
-    /// What the figures are of.
+    /// Length of the measured window.
     pub(crate) measured: Duration,
-    /// How long to wait for the last answers, and for consumers to catch up.
+    /// How long to wait for the last responses, and for consumers to catch up.
     pub(crate) drain: Duration,
-    /// Records a second that each consumer works off, if it takes any time for them.
+    /// Records per second that each consumer processes; `None` if processing takes no time.
     pub(crate) consumer_rate: Option<f64>,
 }

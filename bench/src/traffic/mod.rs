@@ -1,7 +1,7 @@
-//! What leaves when: records that become due, gather into requests, and wait for room. Logic without IO or clock.
+//! Decides what is sent when: records become due, accumulate into requests, and wait for in-flight capacity. Uses no IO or clock.
 //!
-//! A [`Stream`] is one producer's records for one partition. Records are only noted until their request leaves; then they
-//! are written out, all requests through one buffer.
+//! A [`Stream`] is one producer's records for one partition. Records are kept as drafts until their request is sent; only then are they
+//! serialized, through one buffer shared by all requests.
 
 mod load;
 mod schedule;
@@ -19,14 +19,14 @@ pub use schedule::Arrivals;
 pub(crate) use schedule::Schedule;
 use writer::Writer;
 
-/// Records that wait for room in requests, all streams together. Beyond them the schedule waits, and the wait is charged.
+/// Maximum records waiting to be sent, over all streams. Beyond this the schedule is held back, and the delay counts as latency.
 const GATHERED_MAX: usize = 1 << 20;
 
 /// Where a producer's records for one partition go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Route {
     pub(crate) partition: Partition,
-    /// The connection, as the client loop counts them.
+    /// The connection's index in the client loop.
     pub(crate) link: usize,
 }
 
@@ -38,10 +38,10 @@ pub(crate) struct Traffic {
     writer: Writer,
     topics: u32,
     partitions: u32,
-    /// Records drawn so far: topics are taken in turns where keys decide on the partition.
+    /// Records generated so far. Selects topics round-robin when keys determine the partition.
     drawn: u64,
     gathered: usize,
-    /// Streams whose records wait for others, in the order in which they have waited for long enough.
+    /// Streams whose records are lingering, ordered by deadline.
     lingering: VecDeque<Lingering>,
     closed: bool,
     unanswered_max: u32,
@@ -51,12 +51,12 @@ pub(crate) struct Traffic {
 
 #[derive(Debug)]
 struct Producer {
-    /// Its first stream and the one behind its last.
+    /// The half-open range of the producer's streams.
     streams: (usize, usize),
-    /// How many of its requests left: keyless records take its streams in turns.
+    /// Requests sent so far. Selects streams round-robin for records without keys.
     turn: usize,
     unanswered: u32,
-    /// Streams with records that may leave, oldest first.
+    /// Streams with records ready to send, oldest first.
     ready: VecDeque<usize>,
 }
 
@@ -68,22 +68,22 @@ struct Stream {
     gathered: VecDeque<Draft>,
     next_sequence: u64,
     waits_for: WaitsFor,
-    /// How many requests left: tells whether a linger time still means the records that it was set for.
+    /// Requests sent so far. Used to detect a linger deadline that was set for records already sent.
     departures: u64,
 }
 
-/// What the gathered records of a stream wait for.
+/// What a stream's pending records are waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum WaitsFor {
-    /// There are none, or a closed loop has not filled its request.
+    /// There are no records, or a closed loop has not filled its request yet.
     Nothing,
-    /// Others to share their request, for the linger time.
+    /// More records for the same request, up to the linger time.
     Others,
-    /// Their turn among the requests that their producer may have unanswered.
+    /// A free slot among the producer's outstanding requests.
     Room,
 }
 
-/// A record that is not written yet.
+/// A record that has not been serialized yet.
 #[derive(Clone, Copy, Debug)]
 struct Draft {
     due: u64,
@@ -98,7 +98,7 @@ struct Lingering {
     departures: u64,
 }
 
-/// A request that leaves now.
+/// A request that is ready to be sent.
 #[derive(Debug)]
 pub(crate) struct Request<'a> {
     pub(crate) route: Route,
@@ -106,21 +106,21 @@ pub(crate) struct Request<'a> {
     pub(crate) sent: Sent,
 }
 
-/// What has to be known of a request when its answer comes.
+/// The state needed to process a request's response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Sent {
     pub(crate) producer: usize,
     pub(crate) stream: usize,
     pub(crate) first_sequence: u64,
-    /// Keys and values.
+    /// Bytes of keys and values.
     pub(crate) payload_bytes: u64,
     /// When each record was due.
     pub(crate) dues: Vec<u64>,
 }
 
 impl Traffic {
-    /// The producers of `scenario`; `routes` holds for each of them where its records may go: with keys, every partition
-    /// by topic and index. `run` marks the records as this run's.
+    /// Creates the producers of `scenario`. `routes` holds each producer's destinations; with keys, that is every partition, ordered by
+    /// topic and index. `run` identifies this run's records.
     pub(crate) fn new(scenario: &Scenario, run: u64, routes: &[Vec<Route>]) -> Self {
         let load = scenario.load();
         let mut producers = Vec::with_capacity(routes.len());
@@ -148,17 +148,17 @@ impl Traffic {
         }
     }
 
-    /// How many producers there are.
+    /// Returns the number of producers.
     pub(crate) fn producers(&self) -> usize {
         self.producers.len()
     }
 
-    /// How many streams there are.
+    /// Returns the number of streams.
     pub(crate) fn streams(&self) -> usize {
         self.streams.len()
     }
 
-    /// Partitions whose records take that connection.
+    /// Returns the partitions that are written through connection `link`.
     pub(crate) fn partitions_of(&self, link: usize) -> impl Iterator<Item = Partition> {
         let routes = self.streams.iter().map(|stream| stream.route);
         routes.filter(move |route| route.link == link).map(|route| route.partition)
@@ -169,38 +169,38 @@ impl Traffic {
         self.writer.key_bytes()
     }
 
-    /// Whether a record that is due can be taken in.
+    /// Returns whether another due record can be accepted.
     pub(crate) fn has_room(&self) -> bool {
         self.gathered < GATHERED_MAX
     }
 
-    /// Records that were due and are in no request yet.
+    /// Returns the number of due records that have not been sent yet.
     pub(crate) fn gathered(&self) -> usize {
         self.gathered
     }
 
-    /// When each of them was due.
+    /// Returns the due times of the records that have not been sent yet.
     pub(crate) fn gathered_dues(&self) -> impl Iterator<Item = u64> {
         self.streams.iter().flat_map(|stream| &stream.gathered).map(|draft| draft.due)
     }
 
-    /// A record of a producer's became due.
+    /// Handles a record of `producer` that became due.
     pub(crate) fn handle_due(&mut self, producer: usize, due: u64, now: u64) {
         let stream = self.draw(producer, due);
         self.settle(stream, now);
     }
 
-    /// A producer's request was answered: there is room for another one.
+    /// Handles a response, which frees one of the producer's in-flight slots.
     pub(crate) fn handle_answered(&mut self, producer: usize) {
         self.producers[producer].unanswered -= 1;
     }
 
-    /// When the next records have waited long enough for others.
+    /// Returns the next linger deadline.
     pub(crate) fn next_linger(&self) -> Option<u64> {
         self.lingering.front().map(|lingering| lingering.until)
     }
 
-    /// The producer of the next records that have waited long enough for others, which may now leave.
+    /// Marks the next stream whose linger time has expired as ready, and returns its producer.
     pub(crate) fn poll_lingered(&mut self, now: u64) -> Option<usize> {
         while let Some(lingering) = self.lingering.pop_front_if(|lingering| lingering.until <= now) {
             let stream = &self.streams[lingering.stream];
@@ -213,8 +213,8 @@ impl Traffic {
         None
     }
 
-    /// The next request of a producer, if it has one and may send it. In a closed loop it always has one, of records
-    /// that are due now.
+    /// Returns a producer's next request, if it has one and may send it. In a closed loop it always has one, made of records that are due
+    /// now.
     pub(crate) fn poll_request(
         &mut self,
         producer: usize,
@@ -232,7 +232,7 @@ impl Traffic {
         Some(self.depart(stream, now, time))
     }
 
-    /// Notes a record; the stream that it belongs to.
+    /// Generates a record and returns the index of its stream.
     fn draw(&mut self, producer: usize, due: u64) -> usize {
         let (key, value_bytes) = self.writer.draw(producer);
         let Producer { streams: (first, end), turn, .. } = self.producers[producer];
@@ -249,7 +249,7 @@ impl Traffic {
         first + place
     }
 
-    /// Has the records of a stream leave, or wait for others.
+    /// Marks a stream's records as ready to send, or starts their linger time.
     fn settle(&mut self, index: usize, now: u64) {
         let stream = &mut self.streams[index];
         let count = stream.gathered.len();
@@ -282,7 +282,7 @@ impl Traffic {
         self.writer.begin(stream_number, first_sequence, time);
         let mut dues = Vec::with_capacity(count);
         for draft in stream.gathered.drain(..count) {
-            // In a closed loop a record is due when there is room for it, however long its batch took to fill.
+            // In a closed loop a record is due when it can be sent, however long its batch took to fill.
             let due = if self.closed { now } else { draft.due };
             self.writer.write(&Draft { due, ..draft });
             dues.push(due);

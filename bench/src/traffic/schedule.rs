@@ -1,4 +1,4 @@
-//! When each record of an open loop is due: a schedule that no slow answer can move.
+//! Computes when each record of an open loop is due. Slow responses never shift this schedule.
 
 use chacha20::ChaCha8Rng;
 use chacha20::rand_core::SeedableRng;
@@ -7,30 +7,30 @@ use serde::{Deserialize, Serialize};
 
 const NANOSECONDS_PER_SECOND: f64 = 1e9;
 
-/// How records of a schedule follow one another.
+/// How scheduled records are spaced in time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Arrivals {
-    /// Evenly.
+    /// At equal intervals.
     #[default]
     Fixed,
-    /// As from many independent users: a Poisson process, in which a second may have twice as many as the next.
+    /// A Poisson process, as from many independent users: one second may have twice as many records as the next.
     Poisson,
 }
 
-/// Hands out due times, in nanoseconds since the run began. They do not depend on when the records before were sent or
-/// answered; that is what keeps a stalled target from hiding (coordinated omission).
+/// Generates due times, in nanoseconds since the run began. They do not depend on when earlier records were sent or acknowledged, so a
+/// stalled target cannot hide its latency (coordinated omission).
 #[derive(Debug)]
 pub(crate) struct Schedule {
     records_per_second: f64,
-    /// Mean intervals between the start and the next record.
+    /// Time from the start to the next record, in mean intervals.
     intervals: f64,
     random: Option<ChaCha8Rng>,
 }
 
 impl Schedule {
     /// # Panics
-    /// Unless the rate is a finite number above 0.
+    /// Panics unless the rate is finite and positive.
     pub(crate) fn new(records_per_second: f64, arrivals: Arrivals, seed: u64) -> Self {
         assert!(
             records_per_second.is_finite() && records_per_second > 0.0,
@@ -38,7 +38,7 @@ impl Schedule {
         );
         let random = (arrivals == Arrivals::Poisson).then(|| {
             let mut random = ChaCha8Rng::seed_from_u64(seed);
-            // Lengths and keys are drawn with the same seed, and must not follow from the intervals.
+            // Lengths and keys use the same seed and must not correlate with the intervals.
             random.set_stream(1);
             random
         });
@@ -47,11 +47,11 @@ impl Schedule {
 
     /// When the next record is due.
     pub(crate) fn next_due(&self) -> u64 {
-        // Counted in intervals, which are whole numbers where they are fixed: nothing adds up over a long run.
+        // Fixed intervals are counted in whole numbers, so no rounding error accumulates over a long run.
         (self.intervals * NANOSECONDS_PER_SECOND / self.records_per_second) as u64
     }
 
-    /// Hands out the next due time if it lies before `until` and is not after `now`.
+    /// Takes the next due time if it is before `until` and not after `now`.
     pub(crate) fn take_due(&mut self, now: u64, until: u64) -> Option<u64> {
         let due = self.next_due();
         if due > now || due >= until {
@@ -61,7 +61,7 @@ impl Schedule {
         Some(due)
     }
 
-    /// When records are due that were not handed out, before `until`.
+    /// Returns the remaining due times before `until`.
     pub(crate) fn remaining(mut self, until: u64) -> impl Iterator<Item = u64> {
         std::iter::from_fn(move || self.take_due(u64::MAX, until))
     }

@@ -1,4 +1,4 @@
-//! Which requests leave when, without a socket.
+//! Tests which requests are sent when, without sockets.
 
 use ringmain_wire::partitioner::partition_for_key;
 
@@ -45,7 +45,7 @@ fn a_record_of_a_schedule_leaves_at_once_and_carries_its_place() {
         );
         assert_eq!(request.sent.dues, [due]);
     }
-    // Two partitions in turns.
+    // The two partitions are used round-robin.
     let sequences: Vec<u64> = traffic.streams.iter().map(|stream| stream.next_sequence).collect();
     assert_eq!(sequences, [2, 1]);
     assert_eq!((next(&mut traffic, 0, 40), traffic.gathered()), (None, 0));
@@ -60,7 +60,7 @@ fn records_share_a_request_when_it_is_full_or_the_first_has_lingered() {
     traffic.handle_due(0, 2, 2);
     assert_eq!(next(&mut traffic, 0, 2), Some((0, 0, 3)));
     traffic.handle_due(0, 3, 3);
-    // The time set for the records that have left says nothing about this one.
+    // The linger deadline of the records already sent does not apply to this one.
     assert_eq!(traffic.poll_lingered(MILLISECOND), None);
     assert_eq!(traffic.poll_lingered(MILLISECOND + 3), Some(0));
     assert_eq!(next(&mut traffic, 0, MILLISECOND + 3), Some((0, 3, 1)));

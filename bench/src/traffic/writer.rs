@@ -1,4 +1,4 @@
-//! Draws keys and lengths, and writes records out when their request leaves.
+//! Samples keys and lengths, and serializes records when their request is sent.
 
 use chacha20::ChaCha8Rng;
 use chacha20::rand_core::{Rng, SeedableRng};
@@ -11,10 +11,10 @@ use crate::scenario::{KeyChooser, KeyRoom, Keys, LengthChooser, Scenario};
 use crate::stamp::{STAMP_BYTES, Stamp};
 use crate::target::Records;
 
-/// How much the beginnings of values differ: no two records in a row are alike.
+/// Range of offsets into the filler at which values start, so that consecutive records differ.
 const FILLER_BYTES: usize = 1 << 20;
 
-/// Makes the records of one request after the other in one buffer.
+/// Builds the records of successive requests in one reused buffer.
 #[derive(Debug)]
 pub(super) struct Writer {
     run: u64,
@@ -54,18 +54,18 @@ impl Writer {
         if self.keys.is_some() { self.kind_of_keys.spell(0, &mut KeyRoom::default()).len() as u64 } else { 0 }
     }
 
-    /// Where the key of that number goes, among so many partitions.
+    /// Returns the partition for key number `key`.
     pub(super) fn partition_of(&self, key: u64, partitions: u32) -> usize {
         partition_for_key(self.kind_of_keys.spell(key, &mut KeyRoom::default()), partitions).get() as usize
     }
 
-    /// The key and the length of one more record.
+    /// Samples the key and length of the next record.
     pub(super) fn draw(&mut self, producer: usize) -> (Option<u64>, u32) {
         let key = self.keys.as_ref().map(|keys| keys.choose(producer, &mut self.random));
         (key, self.lengths.choose(&mut self.random))
     }
 
-    /// Forgets the records of the request before.
+    /// Starts a new request, discarding the records of the previous one.
     pub(super) fn begin(&mut self, stream: u32, first_sequence: u64, time: TimestampMs) {
         self.records.clear();
         (self.stream, self.next_sequence, self.time) = (stream, first_sequence, time);
@@ -81,9 +81,9 @@ impl Writer {
             due: draft.due,
         };
         self.next_sequence += 1;
-        // What is too short for a stamp has its beginning: nobody reads it.
+        // A value too short for a stamp gets a truncated one; such records are never read.
         let head = &stamp.to_bytes()[..value_bytes.min(STAMP_BYTES)];
-        // A prime step: the places wander over the whole filler.
+        // A prime step spreads the offsets over the whole filler.
         let place = (self.next_sequence as usize).wrapping_mul(4_099) % FILLER_BYTES;
         let body = &self.filler[place..place + value_bytes - head.len()];
         let mut room = KeyRoom::default();
@@ -102,7 +102,7 @@ impl Writer {
     }
 }
 
-/// Sixteen letters by chance: codecs make about half of it, as of much that is sent in practice.
+/// Returns random text over sixteen letters, which compresses to about half, like much real data.
 fn filler(random: &mut ChaCha8Rng, length: usize) -> Vec<u8> {
     let mut bytes = vec![0; length];
     random.fill_bytes(&mut bytes);
@@ -118,7 +118,7 @@ mod tests {
 
     use super::*;
 
-    /// Of 10,000 records, how many have a context and how many are sampled.
+    /// Returns how many of 10,000 records have a trace context, and how many are sampled.
     fn contexts(sampled_percent: Option<f64>) -> (usize, usize) {
         let mut writer = Writer::new(&Scenario { sampled_percent, ..Scenario::default() }, 1);
         let draft = Draft { due: 0, key: None, value_bytes: 8 };

@@ -7,42 +7,42 @@ use core::fmt;
 pub(crate) struct Block {
     /// Line of the opening fence, from 1.
     pub(crate) line: usize,
-    /// What becomes of it.
+    /// Whether and when the block is run.
     pub(crate) purpose: Purpose,
-    /// Its commands in order, without those that are this very run.
+    /// The block's commands in order, excluding `cargo ci` itself.
     pub(crate) commands: Vec<ReadmeCommand>,
 }
 
-/// What the word behind the language says.
+/// The marker after a block's language.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// `run`: part of every whole run.
+    /// `run`: part of every run except `--quick`.
     Run,
     /// `full`: part of `--full` only.
     Full,
-    /// `shown: WHY`: for the reader alone.
+    /// `shown: WHY`: displayed but never run.
     Shown,
 }
 
 /// One command, continuation lines included.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct ReadmeCommand {
-    /// Line it begins on, from 1.
+    /// The command's first line, from 1.
     pub(crate) line: usize,
     /// As written, without the prompt.
     pub(crate) text: String,
 }
 
-/// What keeps a README from being run.
+/// An error that prevents a page from being run.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum BlockError {
-    /// The block says neither `run` nor `full` nor why it is only `shown`.
+    /// The block is not marked `run`, `full` or `shown` with a reason.
     Unclassified(usize, String),
     /// The fence on this line is never closed.
     Unclosed(usize),
 }
 
-/// All shell blocks of `text`, or everything that is wrong with them.
+/// Returns all shell blocks of `text`, or all errors in them.
 pub(crate) fn parse(text: &str) -> Result<Vec<Block>, Vec<BlockError>> {
     let mut blocks = Vec::new();
     let mut errors = Vec::new();
@@ -78,7 +78,7 @@ pub(crate) fn parse(text: &str) -> Result<Vec<Block>, Vec<BlockError>> {
     if errors.is_empty() { Ok(blocks) } else { Err(errors) }
 }
 
-/// The text without its fenced blocks, whose lines are left empty: every other line keeps its number.
+/// Returns the text with its fenced blocks replaced by empty lines, preserving line numbers.
 pub(crate) fn prose(text: &str) -> String {
     let mut prose = String::with_capacity(text.len());
     let mut lines = text.lines();
@@ -122,14 +122,14 @@ impl<'text> Fence<'text> {
     }
 }
 
-/// Every line of a sh block but comments and empty ones.
+/// Returns the commands of a sh block: every line except comments and blank lines.
 fn plain_commands(body: &[(usize, &str)]) -> Vec<ReadmeCommand> {
     commands(body, |line| {
         Some(line).filter(|line| !line.trim().is_empty() && !line.trim_start().starts_with('#'))
     })
 }
 
-/// The lines of a console block behind the prompt.
+/// Returns the commands of a console block: the text after each prompt.
 fn prompted_commands(body: &[(usize, &str)]) -> Vec<ReadmeCommand> {
     commands(body, |line| line.strip_prefix("$ "))
 }
@@ -155,7 +155,7 @@ fn commands<'text>(
     found
 }
 
-/// `cargo ci` inside the README is what runs now.
+/// Returns whether the command is `cargo ci`, which is already running.
 fn is_this_run(text: &str) -> bool {
     let mut words = text.split_whitespace();
     words.next() == Some("cargo") && words.next() == Some("ci")

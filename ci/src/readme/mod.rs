@@ -1,11 +1,11 @@
-//! The commands of README.md and of the pages in docs/, run as written: a shell and an empty folder for each page, a
-//! `ringmain` that was just built.
+//! Runs the commands in README.md and the pages in docs/ as written, with a freshly built `ringmain`. Each page gets its own shell and
+//! empty folder.
 //!
-//! Every ```` ```sh ```` or ```` ```console ```` block says after its language what becomes of it: `run`, `full` (run by
-//! `cargo ci --full` only) or `shown: WHY` (never run, for that reason). In a console block the commands are the lines behind `$ `,
-//! the rest is their output; in a sh block every line is one. A backslash continues a line; no here-documents.
+//! Every `sh` or `console` code block must have a marker after its language: `run`, `full` (run only by `cargo ci --full`) or `shown: WHY`
+//! (never run, for the stated reason). In a console block, lines starting with `$ ` are commands and the rest is their output; in a sh
+//! block, every line is a command. A backslash continues a line; here-documents are not supported.
 //!
-//! Commands in running text are not run: `named` asks their programs whether there are such.
+//! Inline commands are not run: `named` checks that their subcommands and flags exist.
 
 mod blocks;
 mod named;
@@ -21,12 +21,12 @@ use crate::command::Invocation;
 use crate::report::{Ended, Tally};
 use crate::workspace::Workspace;
 
-/// The page that every project has.
+/// The main page.
 const README: &str = "README.md";
-/// Where the others lie.
+/// The folder with the other pages.
 const PAGES: &str = "docs";
 
-/// Runs the blocks marked `run`, with `full` also those marked so, each page within `budget`.
+/// Runs the blocks marked `run`, and with `full` also those marked `full`. `budget` is the time limit per page.
 pub(crate) fn run(
     workspace: &Workspace,
     full: bool,
@@ -58,7 +58,7 @@ pub(crate) fn run(
     Ok(all)
 }
 
-/// By path from the root, the README first.
+/// Returns the pages' paths relative to the root, README first.
 fn pages(workspace: &Workspace) -> io::Result<Vec<String>> {
     let listed = match fs::read_dir(workspace.root.join(PAGES)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
@@ -94,7 +94,7 @@ fn run_page(
     if chosen.is_empty() {
         return Ok(Ended::default());
     }
-    // Only figures need the binary that users build, which takes minutes to make.
+    // Only benchmarks need the release binary, which takes minutes to build.
     let programs = if full { workspace.release() } else { workspace.built() };
     let sandbox = workspace.scratch.join(format!("readme-{}", std::process::id()));
     fs::create_dir_all(sandbox.join("work"))?;
@@ -108,7 +108,7 @@ fn run_page(
             ("PATH".to_owned(), format!("{}:{path}", programs.display())),
             (script::PROGRESS_VARIABLE.to_owned(), progress.display().to_string()),
             (script::ROOT_VARIABLE.to_owned(), workspace.root.display().to_string()),
-            // What a page installs goes with the folder.
+            // Anything that a page installs is removed with the sandbox.
             ("CARGO_INSTALL_ROOT".to_owned(), sandbox.join("installed").display().to_string()),
         ],
         directory: sandbox.join("work"),
@@ -129,13 +129,13 @@ fn run_page(
     Ok(Ended { output: outcome.output, ..ended })
 }
 
-/// No page, or one with an unclassified block: nothing of it is run.
+/// Returns the result for a missing page or one with an unclassified block. None of its commands is run.
 fn unreadable(complaints: Vec<String>) -> Ended {
     let tally = Tally { failed: complaints.len(), ..Tally::default() };
     Ended { tally, complaints, ..Ended::default() }
 }
 
-/// One line a block, one check a command: those before the one that failed passed, those behind it were not reached.
+/// Reports one line per block and one check per command. Commands before the failed one passed; those after it were skipped.
 fn judge(page: &str, blocks: &[Block], reached: Reached) -> Ended {
     let mut ended = Ended::default();
     let mut place = 0;
@@ -179,7 +179,7 @@ mod tests {
         );
     }
 
-    /// Runs a README in a workspace whose `ringmain` is a shell script that serves, and answers while it does.
+    /// Runs a README in a workspace whose `ringmain` is a shell script that simulates a running broker.
     fn run_with_stand_in(name: &str, readme: &str) -> Ended {
         run_pages_with_stand_in(name, readme, &[])
     }

@@ -1,5 +1,5 @@
-//! Commands that a page names in its text, and those of blocks that are only shown: nobody runs them, so their programs are asked
-//! whether they have the subcommands and flags.
+//! Validates inline commands and commands in `shown` blocks. They are never run, so their subcommands and flags are checked against the
+//! programs' help.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,9 +13,9 @@ use super::blocks::{self, Purpose};
 use crate::report::{Ended, Tally};
 use crate::workspace::Workspace;
 
-/// Says which program `cargo sim` and the like are.
+/// The file that defines aliases such as `cargo sim`.
 const ALIASES: &str = ".cargo/config.toml";
-/// With these begins a command of `ringmain` whose first word a page leaves out.
+/// Subcommands of `ringmain` that a page may mention without the program name.
 const NOUNS: &[&str] = &[
     "bench",
     "cluster",
@@ -30,7 +30,7 @@ const NOUNS: &[&str] = &[
     "tune",
 ];
 
-/// Each command that a page names is a check.
+/// Checks the commands that a page mentions; each counts as one check.
 pub(super) fn check(workspace: &Workspace, page: &str) -> io::Result<Ended> {
     let text = fs::read_to_string(workspace.root.join(page))?;
     check_text(workspace, page, &text)
@@ -51,8 +51,7 @@ fn check_text(workspace: &Workspace, page: &str, text: &str) -> io::Result<Ended
     Ok(ended)
 }
 
-/// What stands between two backticks, and the lines of blocks that are only shown, if it is a command of ours; with the line
-/// that it begins on.
+/// Returns this project's commands found between backticks or in `shown` blocks, each with its starting line.
 fn commands(text: &str) -> Vec<(usize, String)> {
     let mut found = Vec::new();
     let mut line = 1;
@@ -62,7 +61,7 @@ fn commands(text: &str) -> Vec<(usize, String)> {
         }
         line += part.matches('\n').count();
     }
-    // What is wrong with blocks is told where they are run.
+    // Errors in blocks are reported where the blocks are run.
     let shown = blocks::parse(text).unwrap_or_default();
     for command in
         shown.iter().filter(|block| block.purpose == Purpose::Shown).flat_map(|block| &block.commands)
@@ -77,7 +76,7 @@ fn commands(text: &str) -> Vec<(usize, String)> {
     found
 }
 
-/// Why the program of a command does not understand it, if it does not.
+/// Returns the reason that a command's program does not accept it, if any.
 fn refusal(workspace: &Workspace, words: &[&str]) -> io::Result<Option<String>> {
     let (program, words) = match words {
         ["cargo", words @ ..] => {
@@ -107,7 +106,7 @@ fn refusal(workspace: &Workspace, words: &[&str]) -> io::Result<Option<String>> 
     Ok((!unknown.is_empty()).then(|| format!("there is no {}", unknown.join(" and no "))))
 }
 
-/// The flags among the words of a command, without values that stand behind `=`. A negative number is none.
+/// Returns a command's flags, without any `=value` suffix. A negative number is not a flag.
 fn flags<'text>(words: &[&'text str]) -> impl Iterator<Item = &'text str> {
     let is_flag = |word: &&str| {
         word.strip_prefix('-')
@@ -121,7 +120,7 @@ fn flags<'text>(words: &[&'text str]) -> impl Iterator<Item = &'text str> {
         .filter_map(|word| word.split('=').next())
 }
 
-/// The program that `cargo NAME` starts, if that is an alias of ours.
+/// Returns the program that `cargo NAME` runs, if `NAME` is one of this project's aliases.
 fn program_behind(workspace: &Workspace, name: &str) -> io::Result<Option<String>> {
     Ok(aliased(&fs::read_to_string(workspace.root.join(ALIASES))?, name))
 }
@@ -130,7 +129,7 @@ fn aliased(config: &str, name: &str) -> Option<String> {
     let config: Table = config.parse().ok()?;
     let line = config.get("alias")?.get(name)?.as_str()?;
     let behind = |flag: &str| line.split_whitespace().skip_while(|word| *word != flag).nth(1);
-    // A package with one program has given it its name.
+    // A package's only binary has the package's name.
     behind("--bin").or_else(|| behind("--package")).map(str::to_owned)
 }
 
@@ -163,7 +162,7 @@ mod tests {
         assert_eq!(found.each_ref().map(Option::as_deref), [Some("ours-ci"), Some("simulator"), None]);
     }
 
-    /// Cargo itself is a program whose subcommands and flags are known.
+    /// Uses cargo itself as a program with known subcommands and flags.
     #[test]
     fn what_a_program_does_not_have_is_told_with_its_line() {
         let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..");

@@ -1,4 +1,4 @@
-//! Turns the README's commands into one bash script that tells how far it came.
+//! Turns a page's commands into one bash script that records its progress.
 
 use core::fmt::Write;
 
@@ -10,8 +10,8 @@ pub(crate) const PROGRESS_VARIABLE: &str = "RINGMAIN_CI_PROGRESS";
 /// Environment variable with the root of the workspace.
 pub(crate) const ROOT_VARIABLE: &str = "RINGMAIN_CI_ROOT";
 
-/// What stands above the commands. A reader waits for the `ready` line of a broker before typing on, and so does the
-/// script; cargo finds its workspace although the commands run in an empty folder, and curl fails where it is refused.
+/// The script's preamble. Like a human reader, the script waits for a broker's `ready` line before continuing. It also lets cargo find its
+/// workspace from the empty folder, and makes curl fail on HTTP errors.
 const PREAMBLE: &str = r#"set -euo pipefail
 trap 'kill $(jobs -p) 2>/dev/null || true; wait || true' EXIT
 cargo() { (cd "$RINGMAIN_CI_ROOT" && command cargo "$@"); }
@@ -55,14 +55,14 @@ fn push_command(script: &mut String, page: &str, place: usize, command: &ReadmeC
     written.expect("a String takes everything that is written to it");
 }
 
-/// `ringmain serve … &` without its `&`. One whose output goes elsewhere is run as it stands.
+/// Returns `ringmain serve … &` without its `&`. A command with redirected output is not matched and runs unchanged.
 fn broker_in_background(text: &str) -> Option<&str> {
     let (command, _comment) = text.split_once(" #").unwrap_or((text, ""));
     let serve = command.trim_end().strip_suffix('&')?.trim_end();
     (serve.contains("ringmain serve") && !serve.contains('>') && !serve.ends_with('&')).then_some(serve)
 }
 
-/// How far a script came.
+/// How far a script got.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Reached {
     started: usize,
@@ -70,12 +70,12 @@ pub(crate) struct Reached {
 }
 
 impl Reached {
-    /// From what the script left in its progress file and whether it ended well.
+    /// Creates the value from the script's progress file and whether the script succeeded.
     pub(crate) fn of(progress: &str, succeeded: bool) -> Self {
         Self { started: progress.lines().count(), succeeded }
     }
 
-    /// The verdict on the command at this place, from 0: the last one started is to blame for a bad end.
+    /// Returns the result of the command at the given index, from 0. If the script failed, the last command started is the cause.
     pub(crate) fn tally_of(self, place: usize) -> Tally {
         let last = self.started.saturating_sub(1);
         if place < last || place == last && self.succeeded {

@@ -1,7 +1,7 @@
-//! Which folders may name what: logic is told what happened and says what to do, so it opens nothing and throws no dice;
-//! a kernel interface and an executor touch one folder each. Clocks and sleeps are `clippy.toml`'s.
+//! Restricts which folders may use which APIs. Logic takes events and returns effects, so it uses no IO or randomness; each kernel
+//! interface and executor is confined to specific folders. `clippy.toml` covers clocks and sleeps.
 //!
-//! Looks at the text of the product, not at tests: they stand in `tests.rs`, in folders `tests/`, or behind `mod tests {`.
+//! Only product code is checked. Tests are in `tests.rs`, in `tests/` folders, or after `mod tests {`.
 
 use super::tree::Tree;
 use super::{Finding, Rule};
@@ -9,7 +9,7 @@ use super::{Finding, Rule};
 pub(super) const RULE: Rule =
     Rule { text: "a folder names only what it may (tables in ci/src/rules/boundaries.rs)", find };
 
-/// Folders that hold logic alone, but for [`DRIVERS`].
+/// Folders that contain only logic, except for [`DRIVERS`].
 const LOGIC: &[&str] = &[
     "wire/src/",
     "wal/src/",
@@ -22,10 +22,10 @@ const LOGIC: &[&str] = &[
     "src/node/",
 ];
 
-/// What carries the effects out.
+/// Folders that execute the effects.
 const DRIVERS: &[&str] = &["shard/src/ring/", "shard/src/background/"];
 
-/// What reaches the world outside, or differs from run to run.
+/// APIs that perform IO or are nondeterministic.
 const OUTSIDE: &[&str] = &[
     "std::net",
     "std::fs",
@@ -45,14 +45,14 @@ const OUTSIDE: &[&str] = &[
     "tempfile::",
 ];
 
-/// Tables whose order nobody sees, with a hasher that is the same in every run.
+/// Files that may use hash tables, because their order is never observed and their hasher is deterministic.
 const TABLES: &[&str] = &["shard/src/compaction/keys.rs"];
 
-/// Words that one folder each may say, product and tests.
+/// APIs that only the listed folders may use.
 const SEAMS: &[(&str, &[&str])] = &[
     ("io_uring::", &["shard/src/ring/uring/", "bench/src/limit/", "tuning/"]),
     ("glommio::", &["shard/src/background/"]),
-    // Programs on any system may stand on the client.
+    // The client must stay portable to any operating system.
     ("std::os::", &["src/", "shard/", "bench/", "tuning/", "tests/", "ci/", "wal/tests/"]),
 ];
 
@@ -73,7 +73,7 @@ fn find(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-/// The lines that are compiled into the product, without comments.
+/// Returns the lines that are compiled into the product, without comments.
 fn product<'text>(path: &str, text: &'text str) -> impl Iterator<Item = (usize, &'text str)> {
     let is_test =
         path.split('/').any(|part| part == "tests" || part.ends_with("tests.rs") || part == "model.rs");
@@ -81,7 +81,7 @@ fn product<'text>(path: &str, text: &'text str) -> impl Iterator<Item = (usize, 
     lines.enumerate().map(|(place, line)| (place + 1, line.split("//").next().unwrap_or_default()))
 }
 
-/// Whether `word` stands in `code` where a name begins.
+/// Returns whether `word` occurs in `code` at the start of a name.
 fn names(code: &str, word: &str) -> bool {
     code.match_indices(word).any(|(place, _)| {
         !code[..place].ends_with(|before: char| before.is_alphanumeric() || before == '_' || before == '"')

@@ -1,4 +1,4 @@
-//! The documents that a stranger looks for are there, and the code map and the server's entry are true.
+//! Checks that the standard project documents exist, and that the code map and the CI entry script are accurate.
 
 use std::collections::BTreeSet;
 
@@ -41,7 +41,7 @@ fn find(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-/// Links to files of the project that are not there. Pages and sources are known; anything else is not looked for.
+/// Returns the broken links to project files. Only links to Markdown, Rust and TOML files are checked.
 fn dead_links(tree: &Tree, path: &str, text: &str) -> Vec<Finding> {
     let folder = path.rsplit_once('/').map_or("", |(folder, _)| folder);
     let mut findings = Vec::new();
@@ -56,7 +56,7 @@ fn dead_links(tree: &Tree, path: &str, text: &str) -> Vec<Finding> {
     findings
 }
 
-/// A path from the root, of one that is relative to `folder`.
+/// Resolves `target`, which is relative to `folder`, to a path from the root.
 fn resolved(folder: &str, target: &str) -> String {
     let mut parts: Vec<&str> = folder.split('/').filter(|part| !part.is_empty()).collect();
     for part in target.split('/') {
@@ -84,7 +84,7 @@ fn names_folder(map: &str, folder: &str) -> bool {
     })
 }
 
-/// The commands of the server's script, apart from the frame that every careful script has.
+/// Returns the commands of the CI entry script, ignoring comments and boilerplate.
 fn commands(script: &str) -> Vec<&str> {
     script
         .lines()

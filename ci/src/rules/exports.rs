@@ -1,7 +1,7 @@
-//! Programs that stand on the client alone can name every type of `wire` that it shows them. For its own types the lint
-//! `unnameable_types` holds that; it does not look at those of other crates.
+//! Checks that programs depending only on the client can name every `wire` type in its API. The `unnameable_types` lint ensures this for
+//! the client's own types, but not for those of other crates.
 //!
-//! Goes by names, in text as rustfmt leaves it.
+//! Matches by name, and assumes rustfmt formatting.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ pub(super) const RULE: Rule = Rule {
     find,
 };
 
-/// Where the types stand that the client may show.
+/// The sources of the types that the client may expose.
 const WIRE: &[&str] = &["wire/src/ids.rs", "wire/src/native/", "wire/src/batch/"];
 const EXPORTS: [&str; 2] = ["client/src/lib.rs", "client/src/protocol.rs"];
 
@@ -42,7 +42,7 @@ fn shown<'text>(tree: &'text Tree, folders: &[&str]) -> Shown<'text> {
     let mut methods = Vec::new();
     for (_, text) in tree.ending(".rs").filter(|(path, _)| folders.iter().any(|it| path.starts_with(it))) {
         let mut lines = text.lines().map(|line| line.split("//").next().unwrap_or_default().trim());
-        // Functions outside of any type belong to the crate.
+        // Free functions are attributed to the crate.
         let mut owner = "";
         while let Some(line) = lines.next() {
             let mut named = names(line);
@@ -55,7 +55,7 @@ fn shown<'text>(tree: &'text Tree, folders: &[&str]) -> Shown<'text> {
                     && let Some(line) = lines.next()
                 {
                     depth += opened(line);
-                    // Not the name of a variant, which comes first.
+                    // Skip the variant's name, which comes first.
                     let held = line.split_once(['(', ':']).filter(|_| is_enum || line.starts_with("pub "));
                     shown.extend(held.into_iter().flat_map(|(_, held)| names(held)));
                 }
@@ -82,7 +82,7 @@ fn shown<'text>(tree: &'text Tree, folders: &[&str]) -> Shown<'text> {
     types
 }
 
-/// Braces that a line leaves open.
+/// Returns the net number of braces that a line opens.
 fn opened(line: &str) -> isize {
     line.matches('{').count().cast_signed() - line.matches('}').count().cast_signed()
 }

@@ -1,4 +1,4 @@
-//! A file that outgrows its concept is split while that is still easy.
+//! Limits file length, so that an overgrown file is split while that is still easy.
 
 use super::tree::Tree;
 use super::{Finding, Rule};

@@ -1,4 +1,4 @@
-//! The house rules: what neither the compiler nor clippy can hold. A further rule is a file here and a row in [`RULES`].
+//! The house rules, which neither the compiler nor clippy can enforce. To add a rule, add a file here and a row to [`RULES`].
 
 mod arrows;
 mod boundaries;
@@ -28,20 +28,20 @@ const RULES: &[Rule] = &[
 
 /// Something that must hold everywhere in the tree.
 struct Rule {
-    /// The rule itself, in words.
+    /// The rule's description.
     text: &'static str,
-    /// The places where it is broken.
+    /// Finds the rule's violations.
     find: fn(&Tree) -> Vec<Finding>,
 }
 
-/// A place that breaks a rule.
+/// A violation of a rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Finding {
-    /// File, from the root.
+    /// The file's path, relative to the root.
     path: String,
     /// Line, from 1.
     line: usize,
-    /// What stands there.
+    /// Description of the violation.
     what: String,
 }
 
@@ -51,7 +51,7 @@ impl Finding {
     }
 }
 
-/// Holds the tree at `root` against every rule; each counts as one check.
+/// Checks the tree at `root` against every rule; each counts as one check.
 pub(crate) fn check_tree(root: &Path) -> io::Result<Ended> {
     let tree = Tree::read(root)?;
     let mut ended = Ended::default();

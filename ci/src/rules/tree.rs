@@ -1,21 +1,21 @@
-//! The files that rules look at, as text in memory.
+//! The files that rules check, loaded into memory.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::Path;
 
-/// Folders without anything of ours in them.
+/// Folders that contain no project sources.
 const FOLDERS_PASSED_OVER: &[&str] = &["target", "ringmain-data"];
 
-/// All files of the workspace that a rule may want, by path from the root.
+/// All workspace files that a rule may need, by path from the root.
 #[derive(Debug, Default)]
 pub(super) struct Tree {
     files: BTreeMap<String, String>,
 }
 
 impl Tree {
-    /// Reads Rust sources, TOML and Markdown below `root`, and the server's entry.
+    /// Reads the Rust, TOML and Markdown files under `root`, and the CI entry script.
     pub(super) fn read(root: &Path) -> io::Result<Self> {
         let mut files = BTreeMap::new();
         read_folder(root, "", &mut files)?;
@@ -41,7 +41,7 @@ impl Tree {
         self.files.contains_key(path)
     }
 
-    /// All files whose name ends so, with their text.
+    /// Returns the path and text of all files whose name ends with `end`.
     pub(super) fn ending(&self, end: &str) -> impl Iterator<Item = (&str, &str)> {
         let files = self.files.iter().filter(move |(path, _)| path.ends_with(end));
         files.map(|(path, text)| (path.as_str(), text.as_str()))

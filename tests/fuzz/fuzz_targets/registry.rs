@@ -1,4 +1,4 @@
-//! Hands libFuzzer's inputs to the target that the environment names, as they are and with their checksums made right.
+//! Passes libFuzzer's inputs to the target named in the environment, both unchanged and with corrected checksums.
 
 #![no_main]
 

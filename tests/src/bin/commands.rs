@@ -1,4 +1,4 @@
-//! `commands`: tries the command line as people and scripts do, against real brokers.
+//! `commands`: tests the command line against real brokers, as users and scripts would run it.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -10,7 +10,7 @@ use ringmain_tests::commands::error::CommandsError;
 use ringmain_tests::commands::outputs::{self, Untrue};
 use ringmain_tests::commands::{PROGRAM, bytes, mishaps, readme, restart};
 
-/// Tries the command line as people and scripts do, against real brokers.
+/// Tests the command line against real brokers, as users and scripts would run it.
 #[derive(Debug, Parser)]
 #[command(after_help = "Without a command: all of them, the bytes with fewer lines.")]
 struct Arguments {
@@ -20,32 +20,32 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Trial {
-    /// Hold what commands say against the transcripts in tests/fixtures/commands/.
+    /// Compare the output of commands with the transcripts in tests/fixtures/commands/.
     Outputs {
         /// Only this transcript, by its name without .txt.
         only: Option<String>,
-        /// Write transcripts anew that are no longer true; a field that documents lose is refused all the same.
+        /// Rewrite outdated transcripts. Removing a field from a JSON document still fails.
         #[arg(long)]
         write: bool,
     },
     /// Send lines of arbitrary bytes through `topic produce` and `topic consume`.
     Bytes {
-        /// All together; each codec has its share.
+        /// Total number of lines, divided among the codecs.
         #[arg(long, default_value_t = 1_000_000)]
         lines: u64,
-        /// Decides which bytes.
+        /// Seed for the random bytes.
         #[arg(long, default_value_t = 1)]
         seed: u64,
     },
     /// Kill the broker in the middle of `topic produce`.
     Restart {
-        /// How often.
+        /// Number of kills.
         #[arg(long, default_value_t = 5)]
         kills: usize,
     },
-    /// Take files of single partitions away, or put something else in their place.
+    /// Remove or replace the files of individual partitions.
     Mishaps,
-    /// Run the README's first commands where io_uring is refused, as in a container.
+    /// Run the README's first commands with io_uring blocked, as in a container.
     Readme,
     /// Run broker and demo as an ordinary user with low limits.
     Ordinary {
@@ -55,23 +55,23 @@ enum Trial {
     },
 }
 
-/// Run a program with less than this user has.
+/// Run a program with reduced privileges and limits.
 #[derive(Debug, Parser)]
 #[command(name = confined::NAME)]
 struct ConfinedArguments {
-    /// Files that it may have open.
+    /// Maximum number of open files.
     #[arg(long)]
     files: Option<u64>,
-    /// Memory that it may lock, in KiB.
+    /// Maximum locked memory, in KiB.
     #[arg(long)]
     locked_kib: Option<u64>,
-    /// The error number that it is answered with when it asks for a ring.
+    /// Error number that io_uring calls fail with.
     #[arg(long)]
     io_uring_error: Option<u32>,
-    /// System calls that it is refused, by their names.
+    /// Names of system calls to block.
     #[arg(long, value_delimiter = ',', value_parser = confined::system_call)]
     refuse: Vec<i64>,
-    /// As an ordinary user, if this one is root.
+    /// Switch to an ordinary user if running as root.
     #[arg(long)]
     ordinary: bool,
     /// The program and its arguments.
@@ -117,7 +117,7 @@ fn try_all(trial: Option<Trial>) -> Result<ExitCode, CommandsError> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Whether it went well.
+/// Runs a trial and returns whether it passed.
 fn run(trial: Trial) -> Result<bool, CommandsError> {
     match trial {
         Trial::Outputs { only, write } => {

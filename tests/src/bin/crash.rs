@@ -1,4 +1,4 @@
-//! `crash`: kills the broker with SIGKILL under traffic, again and again, and checks that it keeps its promises.
+//! `crash`: repeatedly kills the broker with SIGKILL under load, and checks that its guarantees hold.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -10,17 +10,17 @@ use ringmain_tests::crash::kills::{self, KillOptions, Surroundings};
 use ringmain_tests::crash::producer::{self, ProducerOptions};
 use tracing_subscriber::filter::LevelFilter;
 
-/// Kills the broker with SIGKILL under traffic, again and again, and checks that it keeps its promises.
+/// Repeatedly kills the broker with SIGKILL under load, and checks that its guarantees hold.
 #[derive(Debug, Parser)]
 #[command(args_conflicts_with_subcommands = true)]
 struct Arguments {
-    /// A process of the run.
+    /// Internal mode for a child process.
     #[command(subcommand)]
     mode: Option<Mode>,
-    /// How often to kill it.
+    /// Number of kills.
     #[arg(long, default_value_t = 10)]
     kills: u64,
-    /// Decides when, what is torn, and how many shards there are next.
+    /// Seed for the kill times, the torn writes and the next shard count.
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Send the producer through a proxy that cuts its connections.
@@ -29,13 +29,13 @@ struct Arguments {
     /// Where the broker runs.
     #[arg(long, value_enum, default_value_t = Surroundings::Turns)]
     host: Surroundings,
-    /// Tear groups that were in flight.
+    /// Simulate torn writes of the commit groups that were in flight.
     #[arg(long)]
     torn: bool,
-    /// Let old records go, topics come and go, and damage index files, all beside the orders.
+    /// Alongside the orders, also expire old records, create and delete topics, and corrupt index files.
     #[arg(long)]
     churn: bool,
-    /// Keep the data here: a directory that does not exist or is empty, on a disk.
+    /// Data directory: must be on a disk, and empty or not exist.
     #[arg(long)]
     dir: Option<PathBuf>,
     /// How to print the report.
@@ -51,10 +51,10 @@ enum Format {
 
 #[derive(Debug, Subcommand)]
 enum Mode {
-    /// Be the broker.
+    /// Run as the broker.
     #[command(name = broker::MODE, hide = true)]
     Broker(BrokerOptions),
-    /// Be the producer.
+    /// Run as the producer.
     #[command(name = producer::MODE, hide = true)]
     Producer {
         #[arg(long)]

@@ -1,4 +1,4 @@
-//! `failover`: three nodes that lose their leader, or whatever else, and what clients see of it.
+//! `failover`: injects leader failures and other faults into a three-node cluster, and checks what clients observe.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -12,53 +12,53 @@ use ringmain_tests::failover::{
 use ringmain_tests::siege::goals::{Format, Judgement};
 use ringmain_tests::skip::skip;
 
-/// Loses the leader of a cluster of three nodes under load, again and again, and judges all that clients saw.
+/// Repeatedly fails the leader of a three-node cluster under load, and verifies everything that clients observed.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// How often.
+    /// Number of leader failures.
     #[arg(long, default_value_t = 5)]
     times: usize,
-    /// How.
+    /// How the leader fails.
     #[arg(long, value_enum, default_value_t = Loss::Killed)]
     loss: Loss,
-    /// Instead, lets processes, network and disks go wrong for so many seconds. Needs root for all of it.
+    /// Instead, injects process, network and disk faults for this many seconds. Some faults need root.
     #[arg(long, value_name = "SECONDS", group = "instead")]
     chaos: Option<u64>,
-    /// Instead, asks every node about consumer groups, and kills a coordinator.
+    /// Instead, queries every node about consumer groups, and kills a coordinator.
     #[arg(long, group = "instead")]
     groups: bool,
-    /// Instead, lets the client's example of a worker bill orders, while workers come, go and crash, and a node is killed.
+    /// Instead, runs the client's example worker to bill orders, while workers join, leave and crash, and a node is killed.
     #[arg(long, group = "instead")]
     workers: bool,
-    /// Instead, lets a follower stand still for 10 s and then gives it an empty disk, and compares latencies.
+    /// Instead, pauses a follower for 10 s, then gives it an empty disk, and compares latencies.
     #[arg(long, group = "instead")]
     follower: bool,
-    /// Instead, leaves the nodes alone, and measures what they take of processor and memory.
+    /// Instead, leaves the nodes idle and measures their CPU and memory usage.
     #[arg(long, group = "instead")]
     idle: bool,
-    /// Instead, kills a node that leads its part of so many partitions.
+    /// Instead, creates this many partitions and kills a node that leads some of them.
     #[arg(long, value_name = "NUMBER", group = "instead", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     partitions: Option<u32>,
-    /// Instead, makes mistakes that only people can put right, and listens to what the nodes say of them.
+    /// Instead, causes problems that need an operator to fix, and checks what the nodes report.
     #[arg(long, group = "instead")]
     mishaps: bool,
-    /// Instead, lets nothing go wrong for so many seconds in which all cores are busy, and looks for elections.
+    /// Instead, runs without faults on busy cores for this many seconds, and checks for elections.
     #[arg(long, value_name = "SECONDS", group = "instead")]
     steady: Option<u64>,
-    /// Instead, upgrades nodes that run the program OLD, another build of `ringmain`, one after the other, and lets one go back.
-    /// Without OLD each is only started anew.
+    /// Instead, performs a rolling upgrade from OLD, another build of `ringmain`, and rolls one node back. Without OLD, each node is only
+    /// restarted.
     #[arg(long, value_name = "OLD", group = "instead", num_args = 0..=1)]
     upgrade: Option<Option<PathBuf>>,
-    /// Instead, lets nodes without TLS turn to it one after the other, and then refuse everything else.
+    /// Instead, switches plaintext nodes to TLS one at a time, and then makes them reject plaintext.
     #[arg(long, group = "instead")]
     secure: bool,
-    /// Instead, lets one node grow to several, and moves partitions between them.
+    /// Instead, grows one node into a cluster and moves partitions between the nodes.
     #[arg(long, group = "instead")]
     growth: bool,
-    /// Fail where a goal is missed: for a machine that does nothing else.
+    /// Fail if a goal is missed. Use on an otherwise idle machine.
     #[arg(long)]
     strict: bool,
-    /// Decides what goes wrong, and when.
+    /// Seed for the faults and their timing.
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Records a second.
@@ -95,7 +95,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Clients have to be in the network of their nodes: the same again, there.
+/// Reruns this program inside its own network, because clients must share the network of their nodes.
 fn within_network() -> ExitCode {
     let ended = OwnNetwork::make().and_then(|network| network.run_within(std::env::args_os().skip(1)));
     match ended {

@@ -1,4 +1,4 @@
-//! `fixture`: data directories that are kept, of which every version reads what stands in them.
+//! `fixture`: checks that every version can read the saved data directories.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -8,30 +8,30 @@ use ringmain_tests::broker::{self, BrokerOptions};
 use ringmain_tests::{failover, fixture};
 use tracing_subscriber::filter::LevelFilter;
 
-/// Starts a broker on each data directory that is kept in tests/fixtures/, and reads everything from it.
+/// Starts a broker on each data directory saved in tests/fixtures/, and reads everything from it.
 #[derive(Debug, Parser)]
 #[command(args_conflicts_with_subcommands = true)]
 struct Arguments {
-    /// A process of the run.
+    /// Internal mode for a child process.
     #[command(subcommand)]
     mode: Option<Mode>,
-    /// Make one instead, of the formats that this version writes, in this folder.
+    /// Instead, create a fixture in this folder, in the formats that this version writes.
     #[arg(long, value_name = "FOLDER")]
     make: Option<PathBuf>,
-    /// With --make: make those of a cluster, whose nodes run this build of `ringmain`.
+    /// With --make: create the directories of a cluster whose nodes run this build of `ringmain`.
     #[arg(long, value_name = "PROGRAM", requires = "make")]
     cluster_of: Option<PathBuf>,
-    /// With --make: make one with transactions.
+    /// With --make: create a fixture with transactions.
     #[arg(long, requires = "make", conflicts_with = "cluster_of")]
     transactions: bool,
-    /// With --make: make one in which partitions share a former log file.
+    /// With --make: create a fixture in which partitions link a former log file as a segment.
     #[arg(long, requires = "make", conflicts_with_all = ["cluster_of", "transactions"])]
     shared: bool,
 }
 
 #[derive(Debug, Subcommand)]
 enum Mode {
-    /// Be the broker.
+    /// Run as the broker.
     #[command(name = broker::MODE, hide = true)]
     Broker(BrokerOptions),
 }

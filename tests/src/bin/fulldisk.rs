@@ -1,4 +1,4 @@
-//! `fulldisk`: a real broker on a small filesystem that fills up, and on one whose device fails.
+//! `fulldisk`: runs a real broker on a small filesystem that fills up, and on one whose device fails.
 
 use std::fs;
 use std::process::ExitCode;
@@ -11,30 +11,30 @@ use ringmain_tests::siege::error::SiegeError;
 use ringmain_tests::skip::skip;
 use tracing_subscriber::filter::LevelFilter;
 
-/// A real broker on a small filesystem that fills up, and on one whose device fails. Needs root and loop devices.
+/// Runs a real broker on a small filesystem that fills up, and on one whose device fails. Needs root and loop devices.
 #[derive(Debug, Parser)]
 #[command(args_conflicts_with_subcommands = true)]
 struct Arguments {
-    /// A process of the run.
+    /// Internal mode for a child process.
     #[command(subcommand)]
     mode: Option<Mode>,
     /// How often the disk fills up.
     #[arg(long, default_value_t = 20)]
     rounds: u64,
-    /// On btrfs, too. A full one may refuse even changes of topics, but not let anybody wait.
+    /// Also test btrfs. When it is full, even topic changes may be rejected, but no request may hang.
     #[arg(long)]
     btrfs: bool,
     /// How often the device fails.
     #[arg(long, default_value_t = 10)]
     failures: u64,
-    /// Decides at which moments.
+    /// Seed for the timing of the faults.
     #[arg(long, default_value_t = 1)]
     seed: u64,
 }
 
 #[derive(Debug, Subcommand)]
 enum Mode {
-    /// Be the broker.
+    /// Run as the broker.
     #[command(name = broker::MODE, hide = true)]
     Broker(BrokerOptions),
 }
@@ -76,7 +76,7 @@ fn run(rounds: u64, btrfs: bool, failures: u64, seed: u64) -> Result<(), SiegeEr
         }
     }
     failing::run(&directory, seed, failures)?;
-    // Kept when something went wrong: the broker's log is in it.
+    // The directory is kept after a failure, because it contains the broker's log.
     let _ = fs::remove_dir_all(&directory);
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Runs the registry of parsers over its corpus and mutations of it, or one case again.
+//! Runs the registered parsers on their corpus and mutations of it, or replays one case.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -88,7 +88,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
     Some(arguments)
 }
 
-/// The canaries run with all the others, or by name.
+/// Returns the selected targets. The canaries run along with all other targets, or when named.
 fn chosen(only: Option<&'static Target>) -> impl Iterator<Item = &'static Target> {
     TARGETS.iter().filter(move |target| only.is_none_or(|only| only.name == target.name))
 }
@@ -149,7 +149,7 @@ fn run_file(target: &Target, path: &Path) -> Result<bool, Box<dyn Error>> {
     Ok(true)
 }
 
-/// In this very process, so that a debugger and a backtrace see it.
+/// Runs an input in this process, so that a debugger and backtraces work.
 fn run_input(target: &Target, input: &[u8]) {
     println!("{} bytes: {:?}", input.len(), (target.run)(input));
 }

@@ -1,4 +1,4 @@
-//! `interop`: Kafka clients that people use, against a real broker.
+//! `interop`: tests popular Kafka clients against a real broker.
 
 use std::error::Error;
 use std::net::SocketAddr;
@@ -12,22 +12,22 @@ use ringmain_tests::failover::Network;
 use ringmain_tests::interop::{self, CLIENTS, Client, PROGRAM, Programs, Subject};
 use rustix::process::{Signal, set_parent_process_death_signal};
 
-/// Kafka clients that people use, installed from their registries, against a real broker.
+/// Tests popular Kafka clients, installed from their registries, against a real broker.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// What to try; all of it if nothing is named.
+    /// Trials to run; all of them if none is named.
     #[arg(value_enum)]
     trials: Vec<Trial>,
     /// Only these clients.
     #[arg(long, value_parser = client, value_delimiter = ',')]
     clients: Vec<&'static Client>,
-    /// Try another broker that runs already: a Kafka tells whether the trials are right.
+    /// Test an already running broker instead. Running against Kafka validates the trials themselves.
     #[arg(long, value_name = "ADDRESS")]
     broker: Option<SocketAddr>,
     /// How often the broker is killed under producers.
     #[arg(long, default_value_t = 3)]
     kills: usize,
-    /// For how long things go wrong under transactions.
+    /// Duration of fault injection in the transactions trial, in seconds.
     #[arg(long, default_value_t = 90)]
     seconds: u64,
     /// The network that this process was started in.
@@ -43,37 +43,37 @@ enum Trial {
     Compacted,
     /// Consumer groups of different clients.
     Groups,
-    /// Consumer groups of one client each, whose members keep what need not move.
+    /// Single-client consumer groups with cooperative rebalancing.
     Cooperation,
-    /// Consumer groups whose members the broker tells what to read.
+    /// Consumer groups with broker-side assignment.
     ConsumerProtocol,
-    /// Topics and groups through the clients' administration.
+    /// Topics and groups through the clients' admin APIs.
     Administration,
     /// Java's own tools print the same as with Kafka.
     Tools,
-    /// Java's tools and its admin client move partitions among three nodes as among three of Kafka.
+    /// Java's tools and admin client move partitions among three nodes as they do with Kafka.
     Moves,
-    /// Kafka still says to clients with and without permissions what ours say.
+    /// Kafka still gives clients with and without ACLs the same responses as Ringmain.
     Permissions,
     /// Kafka Connect copies a file.
     Connect,
     /// Kafka Streams counts words.
     Streams,
-    /// Idempotent producers over kills of the broker.
+    /// Idempotent producers across broker kills.
     Restart,
-    /// Idempotent producers over a topic that is deleted and made anew.
+    /// Idempotent producers across deletion and recreation of a topic.
     Recreation,
-    /// Idempotent producers over a disk that is full for a while.
+    /// Idempotent producers across a temporarily full disk.
     FullDisk,
-    /// Clients of three nodes, of which one after the other is killed.
+    /// Clients of three nodes that are killed one after another.
     Cluster,
-    /// Clients copy topics exactly once, while they and their three nodes are killed, and nodes stopped and cut off.
+    /// Clients copy topics exactly once while they and their three nodes are killed, and nodes are paused and partitioned.
     Transactions,
-    /// Clients log in, and again while they work.
+    /// Clients authenticate, and reauthenticate while they work.
     Logins,
     /// Clients produce and consume above their quotas.
     Quotas,
-    /// Every path of HTTP, as `/openapi.json` describes it.
+    /// Every HTTP path, as `/openapi.json` describes it.
     Http,
     /// One order is one trace, from a Java producer through the broker to the Rust consumer.
     Traces,
@@ -107,12 +107,12 @@ fn main() -> ExitCode {
     }
 }
 
-/// Whether all went well.
+/// Runs the trials and returns whether all passed.
 fn run(
     Arguments { trials, clients, broker, kills, seconds, network }: Arguments,
 ) -> Result<bool, Box<dyn Error>> {
     let trials = if trials.is_empty() { Trial::value_variants().to_vec() } else { trials };
-    // HTTP and traces need none of them.
+    // The HTTP and trace trials need none of these clients.
     let are_needed = trials.iter().any(|trial| !matches!(trial, Trial::Http | Trial::Traces));
     let clients = if clients.is_empty() && are_needed { CLIENTS.iter().collect() } else { clients };
     let logs = tempfile::tempdir()?;

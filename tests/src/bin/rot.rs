@@ -1,4 +1,4 @@
-//! `rot`: flips bits of a real data directory and checks that each is told or means nothing.
+//! `rot`: flips bits in a real data directory and checks that each flip is reported or harmless.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -8,23 +8,23 @@ use ringmain_tests::broker::{self, BrokerOptions};
 use ringmain_tests::rot::{self, RotOptions};
 use tracing_subscriber::filter::LevelFilter;
 
-/// Flips bits of a real data directory and checks that each is told or means nothing.
+/// Flips bits in a real data directory and checks that each flip is reported or harmless.
 #[derive(Debug, Parser)]
 #[command(args_conflicts_with_subcommands = true)]
 struct Arguments {
-    /// A process of the run.
+    /// Internal mode for a child process.
     #[command(subcommand)]
     mode: Option<Mode>,
     /// Bits to flip, one at a time.
     #[arg(long, default_value_t = 1_000)]
     flips: u64,
-    /// For so many of them start a broker and read everything.
+    /// Number of flips after which to start a broker and read everything.
     #[arg(long, default_value_t = 30)]
     brokers: u64,
-    /// Decides which bits.
+    /// Seed for choosing the bits.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Keep the data here: a directory that does not exist or is empty, on a disk.
+    /// Data directory: must be on a disk, and empty or not exist.
     #[arg(long)]
     dir: Option<PathBuf>,
     /// How to print the report.
@@ -40,7 +40,7 @@ enum Format {
 
 #[derive(Debug, Subcommand)]
 enum Mode {
-    /// Be the broker.
+    /// Run as the broker.
     #[command(name = broker::MODE, hide = true)]
     Broker(BrokerOptions),
 }

@@ -1,4 +1,4 @@
-//! `siege`: besieges a real broker with what its clients should never do, or never that much of.
+//! `siege`: stresses a real broker with misbehaving clients and extreme loads.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -24,22 +24,22 @@ use ringmain_tests::siege::settling::{self, SettlingOptions};
 use ringmain_tests::siege::stalled::{self, StalledOptions};
 use tracing_subscriber::filter::LevelFilter;
 
-/// For how long others are measured before they are besieged: one stall of a disk in that time must not be their p99.
+/// Length of the baseline measurement before the stress begins; long enough that one disk stall does not determine its p99.
 const CALM: Duration = Duration::from_secs(15);
 
-/// Besieges a real broker with what its clients should never do, or never that much of.
+/// Stresses a real broker with misbehaving clients and extreme loads.
 #[derive(Debug, Parser)]
 struct Arguments {
     #[command(subcommand)]
     siege: Siege,
-    /// Keep the data here: a directory that does not exist or is empty, on a disk.
+    /// Data directory: must be on a disk, and empty or not exist.
     #[arg(long, global = true)]
     dir: Option<PathBuf>,
     /// How figures with goals are printed.
     #[arg(long, global = true, value_enum, default_value_t = Output::Text)]
     format: Output,
-    /// Fail where a goal is missed at all: for a machine that does nothing else. Otherwise latencies of clients beside
-    /// others are only told, and any other figure may be five times its goal.
+    /// Fail if any goal is missed; use on an otherwise idle machine. Without it, the latencies of concurrent clients are only reported, and
+    /// other figures may be five times their goal.
     #[arg(long, global = true)]
     strict: bool,
 }
@@ -54,92 +54,92 @@ enum Output {
 enum Siege {
     /// Random, truncated, flipped and oversized frames over all native ports.
     Frames {
-        /// At least so many.
+        /// Minimum number of frames.
         #[arg(default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..=1 << 40))]
         frames: u64,
-        /// Decides all of them.
+        /// Seed for generating the frames.
         #[arg(long, default_value_t = 1)]
         seed: u64,
-        /// How many a second; 0 sends them as fast as they go, which takes every core that the broker shares with them.
+        /// Frames per second. 0 sends as fast as possible, which saturates every core that the senders share with the broker.
         #[arg(long, default_value_t = 8_000)]
         rate: u32,
     },
     /// Clients that stall in the middle of a large frame, and clients that never read what they fetch.
     Stalled {
-        /// As many of each.
+        /// Number of clients of each kind.
         #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u16).range(1..=5_000))]
         clients: u16,
-        /// For how long.
+        /// Duration in seconds.
         #[arg(long, default_value_t = 45, value_parser = seconds())]
         seconds: u64,
-        /// MiB of memory for records, a shard.
+        /// MiB of memory for records, per shard.
         #[arg(long, default_value_t = 256, value_parser = memory())]
         memory_mebibytes: u32,
     },
-    /// Far more data than memory, written, and read back while a client goes on.
+    /// Writes far more data than fits in memory, and reads it back while a client keeps working.
     Bulk {
         /// MiB of records to be written.
         #[arg(long, default_value_t = 8 << 10, value_parser = mebibytes())]
         mebibytes: u64,
-        /// MiB of memory for records, a shard.
+        /// MiB of memory for records, per shard.
         #[arg(long, default_value_t = 256, value_parser = memory())]
         memory_mebibytes: u32,
-        /// MiB of log, a shard.
+        /// MiB of log, per shard.
         #[arg(long, default_value_t = 512, value_parser = mebibytes())]
         log_mebibytes: u64,
     },
-    /// Many partitions on one node: creation, start, stop, latency, idleness and memory, each beside its goal.
+    /// Many partitions on one node: creation, startup, shutdown, latency, idle cost and memory, each compared with its goal.
     Partitions {
-        /// How many.
+        /// Number of partitions.
         #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
         partitions: u32,
-        /// Over how many topics.
+        /// Number of topics to spread them over.
         #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=100_000))]
         topics: u32,
     },
-    /// Old data read through the broker and past it, beside a client that produces.
+    /// Reads old data through the broker and directly from disk, alongside a producer.
     Cold {
         /// MiB of records to be read.
         #[arg(long, default_value_t = 2 << 10, value_parser = mebibytes())]
         mebibytes: u64,
     },
-    /// A start after `kill -9` with much log to replay.
+    /// A restart after `kill -9` with a large log to replay.
     Replay {
         /// MiB of records in the log.
         #[arg(long, default_value_t = 1 << 10, value_parser = mebibytes())]
         mebibytes: u64,
     },
-    /// Latencies while records are settled, and while they are not.
+    /// Latencies with and without records being flushed to segments.
     Settling {
         /// MiB produced in a second.
         #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=10_000))]
         rate: u32,
-        /// For how long, each.
+        /// Duration of each phase, in seconds.
         #[arg(long, default_value_t = 30, value_parser = seconds())]
         seconds: u64,
     },
-    /// Kafka clients that are connected and say nothing: what each costs.
+    /// The cost of each idle Kafka client connection.
     Idle {
-        /// How many.
+        /// Number of connections.
         #[arg(default_value_t = 2_000, value_parser = clap::value_parser!(u16).range(2..=15_000))]
         connections: u16,
     },
-    /// Clients that log in over TLS, all at the same time: the longest turn of a shard's loop.
+    /// Clients that authenticate over TLS simultaneously: measures a shard's longest event loop iteration.
     Arrivals {
-        /// How many.
+        /// Number of clients.
         #[arg(default_value_t = 2_000, value_parser = clap::value_parser!(u16).range(1..=15_000))]
         clients: u16,
     },
-    /// Consumer groups of two members that rebalance every second, all at the same time, beside a client that produces.
+    /// Two-member consumer groups that all rebalance every second, alongside a producer.
     Rebalances {
-        /// How many.
+        /// Number of groups.
         #[arg(default_value_t = 500, value_parser = clap::value_parser!(u16).range(1..=5_000))]
         groups: u16,
-        /// For how long.
+        /// Duration in seconds.
         #[arg(long, default_value_t = 15, value_parser = seconds())]
         seconds: u64,
     },
-    /// Clients that ask very much of one shard at the same time: the longest turn of its loop for each kind of them.
+    /// Clients that send very expensive requests to one shard simultaneously: measures its longest event loop iteration for each kind.
     Crowds {
         /// Topics, and partitions of one further topic.
         #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
@@ -151,24 +151,24 @@ enum Siege {
         #[arg(long, default_value_t = 50_000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
         groups: u32,
     },
-    /// Scrapes of `/metrics` every second beside a client that produces, and what HTTP takes that nobody uses.
+    /// Scrapes `/metrics` every second alongside a producer, and measures the cost of an unused HTTP listener.
     Scrapes {
-        /// How many partitions; more than 20,000 have no series of their own.
+        /// Number of partitions. Above 20,000, partitions have no series of their own.
         #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=20_000))]
         partitions: u32,
     },
-    /// What the native client costs beside the load generator, and whether its two façades keep up with each other.
+    /// The native client's overhead relative to the load generator, and whether its two façades perform equally.
     Native {
         /// Records that each façade produces and consumes in each round.
         #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..))]
         records: u64,
-        /// How often all of it is done.
+        /// Number of rounds.
         #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
         rounds: u32,
     },
-    /// Small versions of the first two, for every run of `cargo ci`: their figures are told, never judged.
+    /// Small versions of the first two, for every run of `cargo ci`. Their figures are reported but not enforced.
     Brief,
-    /// Be the broker.
+    /// Run as the broker.
     #[command(name = broker::MODE, hide = true)]
     Broker(BrokerOptions),
 }
@@ -183,7 +183,7 @@ fn mebibytes() -> RangedU64ValueParser<u64> {
     clap::value_parser!(u64).range(1..=1 << 20)
 }
 
-/// From the least that a broker takes up to a tebibyte.
+/// From the broker's minimum up to a tebibyte.
 fn memory() -> RangedI64ValueParser<u32> {
     clap::value_parser!(u32).range(32..=1 << 20)
 }

@@ -1,4 +1,4 @@
-//! Runs the simulator: one seed with what happened last, many seeds with what they met, or mutants until they are caught.
+//! Runs the simulator: one seed with the end of its trace, many seeds with their coverage, or mutants until they are caught.
 
 use std::hint::black_box;
 use std::process::ExitCode;
@@ -14,9 +14,9 @@ const USAGE: &str = "usage: sim SEED
        sim cluster SEED [--scenario NAME | --growth | --transactions | --identity]
        sim cluster --seeds FROM..TO [--scenario NAME | --growth | --transactions | --identity] [--jobs N] [--all]
        sim --mutations [NAME|cluster|growth|transactions]... [--seeds N] [--from SEED] [--jobs N]";
-/// Seeds from which on a counter at zero is a failure.
+/// With at least this many seeds, a coverage counter at zero is a failure.
 const SEEDS_FOR_COVERAGE: u64 = 2_000;
-/// The largest piece of memory from which glibc learns how much to keep, a little less than 32 MiB.
+/// The largest allocation that raises glibc's dynamic thresholds, slightly under 32 MiB.
 const LEARNT_FROM_BYTES: usize = 31 << 20;
 
 #[derive(Debug)]
@@ -41,7 +41,7 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     keep_memory();
-    // A failed assertion of the product is an outcome here; it is printed with its seed and trace.
+    // A failed product assertion is an expected outcome here; it is printed with its seed and trace.
     std::panic::set_hook(Box::new(|_| {}));
     let mut words = std::env::args().skip(1).peekable();
     if words.next_if_eq("cluster").is_some() {
@@ -60,8 +60,8 @@ fn main() -> ExitCode {
     if fine { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Lets the memory of a seed serve the next one. glibc gives it back to the system, which clears it each time, unless larger pieces
-/// have come and gone: it keeps twice as much as the largest, see "M_MMAP_THRESHOLD" in mallopt(3).
+/// Makes glibc reuse one seed's memory for the next, instead of returning it to the system, which zeroes it each time. glibc retains twice
+/// the size of the largest freed allocation; see "M_MMAP_THRESHOLD" in mallopt(3).
 fn keep_memory() {
     drop(black_box(Vec::<u8>::with_capacity(LEARNT_FROM_BYTES)));
 }
@@ -130,7 +130,7 @@ fn many(arguments: &Arguments) -> bool {
                     total.0.add(&outcome.coverage);
                     total.1 += outcome.events;
                     if outcome.failure.is_some() {
-                        // The smallest that failed; those before it are finished all the same.
+                        // Report the smallest failing seed; smaller seeds still run to completion.
                         next.store(seeds, Ordering::Relaxed);
                         if total.2.as_ref().is_none_or(|failed| outcome.seed < failed.seed) {
                             total.2 = Some(outcome);

@@ -12,13 +12,13 @@ use tracing_subscriber::filter::LevelFilter;
 #[derive(Debug, Parser)]
 #[command(args_conflicts_with_subcommands = true)]
 struct Arguments {
-    /// A process of the run.
+    /// Internal mode for a child process.
     #[command(subcommand)]
     mode: Option<Mode>,
     /// Records to write, one in flight.
     #[arg(long, default_value_t = 1_000)]
     records: u64,
-    /// Keep the data here: a directory that does not exist or is empty, on a disk.
+    /// Data directory: must be on a disk, and empty or not exist.
     #[arg(long)]
     dir: Option<PathBuf>,
     /// How to print the report.
@@ -34,7 +34,7 @@ enum Format {
 
 #[derive(Debug, Subcommand)]
 enum Mode {
-    /// Be the broker.
+    /// Run as the broker.
     #[command(name = broker::MODE, hide = true)]
     Broker(BrokerOptions),
 }
@@ -58,7 +58,7 @@ fn run(arguments: Arguments) -> ExitCode {
             }
             report.check()
         }
-        // Told already.
+        // Already reported.
         None => Ok(()),
     });
     match checked {

@@ -1,49 +1,49 @@
-//! What a broker's process may do instead of serving.
+//! Errors from running a broker process.
 
 use core::fmt;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// A broker did something else than it should, or could not be run.
+/// A broker misbehaved or could not be run.
 #[derive(Debug)]
 pub enum BrokerError {
-    /// It did not do what it was started for.
+    /// The broker misbehaved.
     Problem {
-        /// What it did.
+        /// What went wrong.
         problem: BrokerProblem,
-        /// Its log.
+        /// Path of the broker's log.
         log: PathBuf,
-        /// The last line there.
+        /// The last line of the log.
         said: String,
     },
-    /// Its process or its log cannot be had.
+    /// The broker's process or log could not be accessed.
     Io {
-        /// While doing what.
+        /// The operation in progress.
         during: &'static str,
-        /// What the operating system said.
+        /// The OS error.
         error: io::Error,
     },
 }
 
-/// What it did.
+/// A way in which a broker misbehaved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BrokerProblem {
-    /// It ended before it was ready.
+    /// The broker exited before it was ready.
     EndedWhileStarting,
-    /// It was not ready in time.
+    /// The broker was not ready in time.
     NotReady,
-    /// It printed something before, instead or after saying that it is ready.
+    /// The broker printed something other than its ready line.
     Talkative,
-    /// Nobody asked it to end.
+    /// The broker exited without being stopped.
     EndedByItself,
-    /// It took too long to stop.
+    /// The broker took too long to stop.
     NotStopped,
-    /// It was stopped and ended with a failure.
+    /// The broker was stopped and exited with a failure.
     StoppedBadly,
-    /// It should have ended by itself.
+    /// The broker should have exited but kept running.
     ServedOn,
-    /// It ended by itself as it should, but by a panic, a signal, or as if nothing had been wrong.
+    /// The broker exited as expected, but with a panic, a signal or a success code.
     EndedWrongly,
 }
 
@@ -52,7 +52,7 @@ impl BrokerError {
         move |error| Self::Io { during, error }
     }
 
-    /// With the last line of the log, which may be gone when somebody reads this.
+    /// Creates an error that includes the last line of the log, because the log may be gone when the error is read.
     pub(super) fn problem(problem: BrokerProblem, log: &Path) -> Self {
         let text = fs::read_to_string(log).unwrap_or_default();
         let said = text.lines().next_back().unwrap_or_default().to_owned();

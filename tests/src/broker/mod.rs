@@ -1,6 +1,6 @@
-//! The broker as a process of its own, which can be killed: started, watched and ended the same way by every proof.
+//! Runs the broker as a separate, killable process. Every test program starts, monitors and stops it through this module.
 //!
-//! The proofs' binaries are the broker, too, in a hidden mode ([`MODE`]), so that nothing has to be built or found besides.
+//! The test binaries double as the broker in a hidden mode ([`MODE`]), so no other binary has to be built or located.
 
 mod error;
 mod options;

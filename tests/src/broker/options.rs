@@ -1,4 +1,4 @@
-//! How a proof starts a broker: the arguments of its own binary's hidden mode.
+//! The options with which a test program starts a broker: the arguments of its own binary's hidden mode.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -17,12 +17,12 @@ use ringmain_wire::ids::NodeId;
 use super::parent::end_with;
 use crate::container;
 
-/// The hidden mode of the binaries in which they are the broker.
+/// The hidden subcommand that makes a test binary run as the broker.
 pub const MODE: &str = "broker";
 
-/// So little that batches are settled into segments all the time.
+/// Small enough that batches are constantly flushed to segments.
 const SMALL_MEMORY_BYTES: usize = 8 << 20;
-/// So little that log files are given back now and then.
+/// Small enough that log files are released periodically.
 const SMALL_LOG_BYTES: u64 = 64 << 20;
 
 /// How a broker is started.
@@ -31,7 +31,7 @@ pub struct BrokerOptions {
     /// Returns the data directory.
     #[arg(long)]
     pub data_dir: PathBuf,
-    /// Where it listens; each shard has any free port of its own besides.
+    /// The native listener's address. Each shard also listens on a free port of its own.
     #[arg(long)]
     pub native: SocketAddr,
     /// The number of shards on the node.
@@ -43,42 +43,42 @@ pub struct BrokerOptions {
     /// Bytes of each shard's log.
     #[arg(long)]
     pub log_bytes: u64,
-    /// How its segments are looked after.
+    /// How often segment maintenance runs.
     #[arg(long, value_enum)]
     pub upkeep: Upkeep,
-    /// Where Kafka clients connect, if they may.
+    /// The Kafka listener's address, if enabled.
     #[arg(long)]
     pub kafka: Option<SocketAddr>,
-    /// Where HTTP clients connect, if they may.
+    /// The HTTP listener's address, if enabled.
     #[arg(long)]
     pub http: Option<SocketAddr>,
-    /// As in a container, where io_uring is refused.
+    /// Block io_uring, as in a container.
     #[arg(long)]
     pub in_container: bool,
-    /// Clients have to log in, and speak TLS with the certificate in this directory.
+    /// Require authentication, and TLS with the certificate in this directory.
     #[arg(long)]
     pub certificates: Option<PathBuf>,
-    /// The process that starts it, and without which it is not to live on.
+    /// ID of the parent process. The broker is killed when it exits.
     #[arg(long)]
     pub ends_with: u32,
 }
 
-/// How often segments are sealed, scrubbed and let go.
+/// How often segments are sealed, scrubbed and deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Upkeep {
-    /// As usual.
+    /// At the default intervals.
     Usual,
-    /// All the time: for brokers that live for less than a second.
+    /// Continuously, for brokers that live for less than a second.
     Hurried,
 }
 
 impl BrokerOptions {
-    /// Of certificates: who has issued them,
+    /// File name of the CA certificate.
     pub(crate) const AUTHORITY: &'static str = "ca.pem";
-    /// and the broker's own, with its key.
+    /// File name of the broker's certificate and key.
     pub(crate) const CERTIFICATE: &'static str = "node.pem";
 
-    /// With little memory and log, in a hurry with its upkeep: whatever a broker does happens all the time.
+    /// Returns options with little memory, a small log and continuous maintenance, so that all background work happens constantly.
     pub(crate) fn hurried(data_dir: PathBuf, native: SocketAddr, shards: u16) -> Self {
         let (memory_bytes, log_bytes) = (SMALL_MEMORY_BYTES, SMALL_LOG_BYTES);
         Self {
@@ -96,7 +96,7 @@ impl BrokerOptions {
         }
     }
 
-    /// Is the broker, in this process, until it is stopped.
+    /// Runs the broker in this process until it is stopped.
     pub fn serve(self) -> ExitCode {
         if let Err(error) = end_with(self.ends_with) {
             eprintln!("cannot be bound to the run's life: {error}");
@@ -114,7 +114,7 @@ impl BrokerOptions {
             memory_bytes: Some(self.memory_bytes),
             log_bytes_max: self.log_bytes,
             upkeep: self.upkeep.config(),
-            // As `ringmain serve` has it. Brokers in a hurry may be many at a time.
+            // Pin as `ringmain serve` does, except for hurried brokers, many of which may run at once.
             pin_cores: self.upkeep == Upkeep::Usual && has_cores(self.shards),
             ..ServeOptions::small(self.data_dir, self.shards)
         });
@@ -143,7 +143,7 @@ impl BrokerOptions {
         }
     }
 
-    /// Starts this program in its hidden mode.
+    /// Returns the command that starts this program in its hidden mode.
     pub(super) fn command(&self) -> std::io::Result<Command> {
         let mut command = Command::new(std::env::current_exe()?);
         command.arg(MODE).arg("--data-dir").arg(&self.data_dir);
@@ -211,7 +211,7 @@ mod tests {
             BrokerOptions { upkeep: Upkeep::Usual, kafka, http, in_container: true, ..hurried.clone() };
         for options in [hurried, usual] {
             let command = options.command().unwrap();
-            // Its name is the first argument that a program finds.
+            // The mode's name takes the place of the program name, the first argument.
             let parsed =
                 BrokerOptions::augment_args(clap::Command::new(MODE)).get_matches_from(command.get_args());
             assert_eq!(BrokerOptions::from_arg_matches(&parsed).unwrap(), options);

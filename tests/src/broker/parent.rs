@@ -1,17 +1,17 @@
-//! Binds a process to the life of the one that has started it.
+//! Ties a process's lifetime to that of its parent.
 
 use std::io;
 use std::os::unix::process::parent_id;
 
 use rustix::process::{Signal, set_parent_process_death_signal};
 
-/// Lets this process be killed when `parent` ends, however that ends.
+/// Arranges for this process to be killed when `parent` exits for any reason.
 ///
 /// # Errors
-/// When the kernel refuses that, or `parent` has ended already.
+/// Fails if the kernel rejects the request or `parent` has already exited.
 pub(crate) fn end_with(parent: u32) -> io::Result<()> {
     set_parent_process_death_signal(Some(Signal::KILL))?;
-    // Whoever ended before that sends no signal.
+    // A parent that exited before this call triggers no signal.
     if is_parent(parent) {
         Ok(())
     } else {

@@ -1,4 +1,4 @@
-//! A broker that runs: what it prints, and how it ends.
+//! Monitors the output and exit of a running broker.
 
 use std::fs::OpenOptions;
 use std::io::{BufRead, BufReader};
@@ -16,36 +16,36 @@ use super::error::{BrokerError, BrokerProblem};
 use super::options::BrokerOptions;
 use crate::crash::clock::Stopwatch;
 
-/// A broker that does not say that it is ready within this time is taken for hung.
+/// A broker that does not report ready within this time is considered hung.
 const READY_AT_MOST: Duration = Duration::from_secs(60);
-/// What a stop may take, and a little.
+/// The time allowed for a shutdown, plus a margin.
 const STOP_AT_MOST: Duration = Duration::from_secs(12);
-/// With what Rust's runtime ends a process whose main thread has panicked.
+/// The exit code of a Rust process whose main thread panicked.
 const PANICKED: i32 = 101;
 
 /// A running broker. Killed when dropped.
 #[derive(Debug)]
 pub(crate) struct Broker {
     process: Child,
-    /// What it prints; closes when it ends.
+    /// Lines of the broker's standard output; closes when it exits.
     lines: Receiver<String>,
     log: PathBuf,
-    /// Known once it is ready.
+    /// The native address, known once the broker is ready.
     address: Option<SocketAddr>,
-    /// The same, if it speaks Kafka.
+    /// The Kafka address, if enabled.
     kafka_address: Option<SocketAddr>,
-    /// The same, if it speaks HTTP.
+    /// The HTTP address, if enabled.
     http_address: Option<SocketAddr>,
 }
 
 impl Broker {
-    /// Starts a broker and waits until it is ready. What it logs is added to `log`.
+    /// Starts a broker and waits until it is ready. Its log output is appended to `log`.
     pub(crate) fn start(options: &BrokerOptions, log: &Path) -> Result<Self, BrokerError> {
         let mut command = options.command().map_err(BrokerError::io("looking for this program"))?;
         Self::start_command(&mut command, log)
     }
 
-    /// The same with a command of one's own, which is `ringmain serve` in some surroundings.
+    /// Starts a broker with a custom command that runs `ringmain serve`, and waits until it is ready.
     pub(crate) fn start_command(command: &mut Command, log: &Path) -> Result<Self, BrokerError> {
         let mut broker = Self::spawn(command, log)?;
         if broker.is_ready_within(READY_AT_MOST)? {
@@ -55,7 +55,7 @@ impl Broker {
         }
     }
 
-    /// Starts a broker and kills it `after` that time, whether it is ready then or not.
+    /// Starts a broker and kills it after the delay `after`, whether or not it is ready.
     pub(crate) fn start_and_kill(
         options: &BrokerOptions,
         log: &Path,
@@ -67,33 +67,33 @@ impl Broker {
         if broker.is_ready_within(after)?
             && let Some(left) = started.left_of(after)
         {
-            // It prints nothing more: this only waits.
+            // The broker prints nothing more, so this only waits.
             let _ = broker.lines.recv_timeout(left);
         }
         broker.kill()
     }
 
-    /// Where clients connect, as it said itself.
+    /// Returns the native address that the broker reported.
     pub(crate) fn address(&self) -> SocketAddr {
         self.address.expect("it is ready")
     }
 
-    /// Where Kafka's clients connect, as it said itself.
+    /// Returns the Kafka address that the broker reported.
     pub(crate) fn kafka_address(&self) -> SocketAddr {
         self.kafka_address.expect("it was told to speak Kafka")
     }
 
-    /// Where HTTP clients connect, as it said itself.
+    /// Returns the HTTP address that the broker reported.
     pub(crate) fn http_address(&self) -> SocketAddr {
         self.http_address.expect("it was told to speak HTTP")
     }
 
-    /// Its process.
+    /// Returns the broker's process ID.
     pub(crate) fn process_id(&self) -> Pid {
         Pid::from_child(&self.process)
     }
 
-    /// It must run.
+    /// Returns an error if the broker has exited.
     pub(crate) fn check_alive(&mut self) -> Result<(), BrokerError> {
         match self.process.try_wait().map_err(BrokerError::io("looking for the broker"))? {
             None => Ok(()),
@@ -101,7 +101,7 @@ impl Broker {
         }
     }
 
-    /// Waits for that long; it must not end meanwhile.
+    /// Waits for `time`, and returns an error if the broker exits meanwhile.
     pub(crate) fn run_for(&self, time: Duration) -> Result<(), BrokerError> {
         match self.lines.recv_timeout(time) {
             Err(RecvTimeoutError::Timeout) => Ok(()),
@@ -110,7 +110,7 @@ impl Broker {
         }
     }
 
-    /// Kills it with SIGKILL; it is gone afterwards.
+    /// Kills the broker with SIGKILL and waits for it to exit.
     pub(crate) fn kill(mut self) -> Result<(), BrokerError> {
         self.check_alive()?;
         self.process.kill().map_err(BrokerError::io("killing the broker"))?;
@@ -118,7 +118,7 @@ impl Broker {
         Ok(())
     }
 
-    /// Stops it with SIGTERM; it must end well, and in time. Gives the time it took.
+    /// Stops the broker with SIGTERM; it must exit successfully and in time. Returns the time taken.
     pub(crate) fn stop(mut self) -> Result<Duration, BrokerError> {
         self.check_alive()?;
         let started = Stopwatch::start();
@@ -128,7 +128,7 @@ impl Broker {
         if status.success() { Ok(started.elapsed()) } else { Err(self.problem(BrokerProblem::StoppedBadly)) }
     }
 
-    /// The same, unless somebody has killed it already.
+    /// Stops the broker like `stop`, unless it has already been killed.
     pub(crate) fn stop_unless_killed(mut self) -> Result<(), BrokerError> {
         let ended = self.process.try_wait().map_err(BrokerError::io("looking for the broker"))?;
         if ended.is_some_and(|status| status.signal() == Some(Signal::KILL.as_raw())) {
@@ -137,9 +137,9 @@ impl Broker {
         self.stop().map(drop)
     }
 
-    /// Waits until it ends by itself, which it must do with a failure.
+    /// Waits for the broker to exit on its own, which must be with a failure code.
     pub(crate) fn fail_within(mut self, limit: Duration) -> Result<(), BrokerError> {
-        // A signal is a crash, and no code.
+        // Termination by a signal is a crash and has no exit code.
         match self.end_within(limit, BrokerProblem::ServedOn)?.code() {
             Some(code) if code != 0 && code != PANICKED => Ok(()),
             _ => Err(self.problem(BrokerProblem::EndedWrongly)),
@@ -186,7 +186,7 @@ impl Broker {
         }
     }
 
-    /// Waits until its standard output closes, as it does when it ends.
+    /// Waits for the broker to exit, which closes its standard output.
     fn end_within(&mut self, limit: Duration, otherwise: BrokerProblem) -> Result<ExitStatus, BrokerError> {
         match self.lines.recv_timeout(limit) {
             Err(RecvTimeoutError::Disconnected) => {
@@ -203,13 +203,13 @@ impl Broker {
 
 impl Drop for Broker {
     fn drop(&mut self) {
-        // Gone already, unless a run ends early; then there is nobody to tell.
+        // The process has normally exited already. If a run ends early, errors here cannot be reported.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 }
 
-/// The address behind `name` in a ready line.
+/// Returns the address that follows `name` in a ready line.
 fn address(line: &str, name: &str) -> Option<SocketAddr> {
     let words = line.strip_prefix("ready ")?;
     words.split_whitespace().find_map(|word| word.strip_prefix(name)).and_then(|word| word.parse().ok())

@@ -1,4 +1,4 @@
-//! Arbitrary bytes through `topic produce` and `topic consume --format json`: what comes out is what went in, in order.
+//! Sends arbitrary bytes through `topic produce` and `topic consume --format json`, and checks that they return unchanged and in order.
 
 use std::process::Command;
 
@@ -12,31 +12,31 @@ use super::shell;
 use crate::broker::Broker;
 use crate::crash::dice::Dice;
 
-/// Each is sent its share of the lines.
+/// The codecs among which the lines are divided.
 const CODECS: &[&str] = &["none", "gzip", "snappy", "lz4", "zstd"];
-/// Divides key and value; neither keys nor, of course, lines hold what ends them.
+/// Separates key and value. Keys never contain it, and lines never contain the line terminator.
 const KEY_END: u8 = 0x1f;
 const LINE_END: u8 = b'\n';
 const KEY_BYTES_MAX: u64 = 12;
 const VALUE_BYTES_MAX: u64 = 160;
-/// The headers of every record, as they stand in JSON.
+/// The headers of every record, as they appear in JSON.
 const HEADERS: &str = r#"[{"name":"source","value":"a=b \"ä\""},{"name":"empty","value":""}]"#;
 
 /// What was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BytesReport {
-    /// Lines, a record each.
+    /// Number of lines, one record each.
     pub lines: u64,
-    /// Their bytes.
+    /// Total bytes of the lines.
     pub bytes: u64,
-    /// Those whose value is null.
+    /// Number of records with a null value.
     pub tombstones: u64,
 }
 
-/// Sends `lines` lines, drawn by `seed`, and reads them back.
+/// Sends `lines` lines generated from `seed`, and reads them back.
 ///
 /// # Errors
-/// When one of them came back otherwise, or the trial could not be made.
+/// Fails if a line comes back changed or the trial cannot be run.
 pub fn run(lines: u64, seed: u64) -> Result<BytesReport, CommandsError> {
     let place = Place::make()?;
     let mut serve = Command::new(place.program());
@@ -67,7 +67,7 @@ pub fn run(lines: u64, seed: u64) -> Result<BytesReport, CommandsError> {
     Ok(report)
 }
 
-/// A record as it stands on a line.
+/// A record as one input line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Line {
     key: Option<Vec<u8>>,
@@ -85,7 +85,7 @@ impl Line {
     }
 }
 
-/// Lines drawn one after the other; the same dice draw the same ones.
+/// Generates lines deterministically from a seeded random source.
 struct Lines {
     dice: Dice,
     left: u64,
@@ -103,7 +103,7 @@ impl Iterator for Lines {
 }
 
 impl Lines {
-    /// Any bytes but the two that end something; every second time letters, which JSON holds as they are.
+    /// Returns random bytes other than the two delimiters. Half of the time they are letters, which JSON carries unencoded.
     fn bytes(&mut self, bytes_max: u64) -> Vec<u8> {
         let length = self.dice.between(0, bytes_max) as usize;
         let mut bytes = self.dice.noise(length);

@@ -1,4 +1,4 @@
-//! Runs a program as an ordinary user, with low limits or without io_uring; and proves that broker and demo put up with it.
+//! Runs a program as an ordinary user, with low limits or without io_uring, and tests that the broker and demo still work.
 
 use std::ffi::OsString;
 use std::fs;
@@ -18,15 +18,15 @@ use crate::container::{IO_URING_CALLS, refuse_calls};
 
 /// The name under which the binary runs another program [`confined`](run_program).
 pub const NAME: &str = "confined";
-/// Exit code of a shell that cannot run a program.
+/// The exit code that a shell uses when it cannot run a program.
 const EXIT_CANNOT_RUN: u8 = 126;
-/// An ordinary user and group: those that own nothing.
+/// ID of the unprivileged `nobody` user and group.
 const NOBODY: u32 = 65_534;
-/// Other system calls that a program may be refused, on x86-64.
+/// Other system calls that can be blocked, with their x86-64 numbers.
 const SYSTEM_CALLS: &[(&str, i64)] =
     &[("setpriority", 141), ("sched_setscheduler", 144), ("sched_setaffinity", 203)];
 
-/// With what broker and demo have to get along: low limits, and a container whose filter refuses what the broker only wishes for.
+/// The restrictions that the broker and demo must tolerate: low limits, and a container filter that blocks optional system calls.
 pub const LIMITS: &[&str] = &[
     "--files 1024 --locked-kib 8192",
     "--files 1024 --locked-kib 0",
@@ -34,22 +34,22 @@ pub const LIMITS: &[&str] = &[
     "--refuse setpriority,sched_setscheduler,sched_setaffinity",
 ];
 
-/// What is taken from a program.
+/// The restrictions imposed on a program.
 #[derive(Clone, Debug, Default)]
 pub struct Confinement {
-    /// Files that it may have open.
+    /// Maximum number of open files.
     pub files: Option<u64>,
-    /// Memory that it may lock, in KiB, as `ulimit -l` has it.
+    /// Maximum locked memory, in KiB as for `ulimit -l`.
     pub locked_kib: Option<u64>,
-    /// What the kernel answers when it asks for a ring, as a container's seccomp profile does.
+    /// Error number that io_uring calls fail with, as under a container's seccomp profile.
     pub io_uring_error: Option<u32>,
-    /// System calls that it is refused, by their numbers.
+    /// Numbers of the system calls to block.
     pub refuse: Vec<i64>,
-    /// Run it as an ordinary user where this one is root.
+    /// Switch to an ordinary user if running as root.
     pub ordinary: bool,
 }
 
-/// Becomes the program `words[0]`, found in `PATH`, with the rest for its arguments. Returns only where that fails.
+/// Executes `words[0]`, looked up in `PATH`, with the remaining words as arguments. Returns only on failure.
 pub fn run_program(confinement: &Confinement, words: &[OsString]) -> ExitCode {
     let error = match confine(confinement) {
         Ok(()) => {
@@ -79,27 +79,27 @@ fn confine(confinement: &Confinement) -> io::Result<()> {
     }
 }
 
-/// The number of a system call.
+/// Returns the number of a system call.
 ///
 /// # Errors
-/// When nothing here needs it refused.
+/// Fails if the call is not one that these tests block.
 pub fn system_call(name: &str) -> Result<i64, String> {
     let found = SYSTEM_CALLS.iter().find(|(known, _)| *known == name);
     found.map(|(_, number)| *number).ok_or_else(|| format!("one of {SYSTEM_CALLS:?}"))
 }
 
-/// Both limits; who is not root cannot raise the hard one, and has the confinement already.
+/// Sets the soft and hard limits. A non-root user cannot raise the hard limit, but is then already confined.
 fn lower(resource: Resource, limit: Option<u64>) -> io::Result<()> {
     let Some(limit) = limit else { return Ok(()) };
     let limit = Some(getrlimit(resource).maximum.map_or(limit, |maximum| maximum.min(limit)));
     Ok(setrlimit(resource, Rlimit { current: limit, maximum: limit })?)
 }
 
-/// Runs broker and demo as an ordinary user with these flags of [`NAME`], in the home of somebody else that can be entered and not
-/// read, and gives what they said that was not asked for. Segments have to be indexed whatever the limits.
+/// Runs the broker and demo as an ordinary user with the given flags of [`NAME`], in another user's home directory that can be entered but
+/// not listed. Returns their unsolicited output. Segments must be indexed regardless of the limits.
 ///
 /// # Errors
-/// When either does not work, or the trial could not be made.
+/// Fails if either does not work or the trial cannot be run.
 pub fn run(limits: &str, partitions: u32) -> Result<Vec<String>, CommandsError> {
     let place = Place::make()?;
     if getuid().is_root() {

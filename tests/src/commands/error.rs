@@ -1,25 +1,25 @@
-//! Why a trial of the command line did not end well.
+//! Errors from command line trials.
 
 use core::fmt;
 use std::io;
 
 use crate::broker::BrokerError;
 
-/// A command did something else than it should, or the trial could not be made.
+/// A command misbehaved, or the trial could not be run.
 #[derive(Debug)]
 pub enum CommandsError {
-    /// A promise was broken.
+    /// A guarantee was violated.
     Broken {
-        /// Which, and how.
+        /// Description of the violation.
         promise: String,
     },
-    /// The broker did not come up, ended by itself, or did not stop.
+    /// The broker failed to start, exited unexpectedly, or did not stop.
     Broker(BrokerError),
-    /// Files, processes or ports cannot be had.
+    /// A file, process or port could not be accessed.
     Io {
-        /// While doing what.
+        /// The operation in progress.
         during: &'static str,
-        /// What the operating system said.
+        /// The OS error.
         error: io::Error,
     },
 }

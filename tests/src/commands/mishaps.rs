@@ -1,5 +1,5 @@
-//! Files of single partitions go, or something else takes their place, while the broker is stopped: every other topic is
-//! served as before, and one whose files come back, too.
+//! Removes or replaces the files of individual partitions while the broker is stopped. All other topics must still be served, as must a
+//! topic whose files are restored.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,14 +11,14 @@ use super::place::Place;
 use super::shell;
 use crate::broker::Broker;
 
-/// Each is a topic of one partition, to which that happens.
+/// The faults to inject, each into its own single-partition topic.
 const MISHAPS: [Mishap; 5] =
     [Mishap::Nothing, Mishap::DirectoryGone, Mishap::SegmentGone, Mishap::FileInPlace, Mishap::Strangers];
-/// Records of each: enough for several segments' worth of log.
+/// Records per topic: enough for several segments' worth of log.
 const LINES: u32 = 10_000;
-/// What a broker does to its files after a start happens sooner.
+/// The broker finishes its file operations after a restart within this time.
 const SETTLES_WITHIN: Duration = Duration::from_secs(2);
-/// Between two looks for a directory.
+/// Polling interval when waiting for a directory.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,9 +26,9 @@ enum Mishap {
     Nothing,
     DirectoryGone,
     SegmentGone,
-    /// A file has the name of its directory.
+    /// The partition's directory is replaced by a file.
     FileInPlace,
-    /// A person's files lie among its segments.
+    /// Unrelated files are placed among the partition's segments.
     Strangers,
 }
 
@@ -48,7 +48,7 @@ impl Mishap {
         matches!(self, Self::Nothing | Self::Strangers)
     }
 
-    /// Does it to the partition's directory; what is taken away lies in `aside` afterwards.
+    /// Applies the fault to the partition's directory, moving anything removed to `aside`.
     fn happen(self, directory: &Path, aside: &Path) -> std::io::Result<()> {
         match self {
             Self::Nothing => Ok(()),
@@ -71,7 +71,7 @@ fn first_segment(directory: &Path) -> std::io::Result<PathBuf> {
     segments.next().ok_or(std::io::ErrorKind::NotFound.into())
 }
 
-/// A broker that can be stopped, and commands for it.
+/// A trial's working directory, with helpers to start a broker and run commands.
 struct Trial {
     place: Place,
 }
@@ -93,7 +93,7 @@ impl Trial {
         Ok(String::from_utf8_lossy(&said).trim().to_owned())
     }
 
-    /// How many different records a topic gives.
+    /// Returns the number of distinct records read from a topic.
     fn count(&self, broker: &Broker, topic: &str) -> Result<String, CommandsError> {
         self.ask(
             broker,
@@ -102,10 +102,10 @@ impl Trial {
     }
 }
 
-/// Lets all of it happen, starts the broker twice, and puts one directory back.
+/// Injects all faults, starts the broker twice, and restores one directory.
 ///
 /// # Errors
-/// When a topic is hit that nothing happened to, or the trial could not be made.
+/// Fails if an undamaged topic is affected or the trial cannot be run.
 pub fn run() -> Result<(), CommandsError> {
     let trial = Trial { place: Place::make()? };
     let partitions = trial.place.work().join("data/partitions");
@@ -121,7 +121,7 @@ pub fn run() -> Result<(), CommandsError> {
         directories.push(partitions.join(format!("{id}-0")));
     }
     broker.stop()?;
-    // A start settles what lay in the log of the one before.
+    // A restart flushes the previous run's log to segments.
     let broker = trial.start()?;
     while !directories.iter().all(|directory| first_segment(directory).is_ok()) {
         broker.run_for(LOOK_EVERY)?;

@@ -1,10 +1,9 @@
-//! The command line as people and scripts meet it: the program itself, a real broker, a shell.
+//! Tests the command line as users and scripts run it, with the real program, a real broker and a shell.
 //!
-//! [`outputs`] holds transcripts of commands against what the commands say; [`bytes`] sends arbitrary bytes through
-//! `produce` and `consume`; [`restart`] kills the broker in the middle of `produce`; [`mishaps`] takes files of single
-//! partitions away; [`confined`] runs broker and demo as an ordinary user with low limits; [`readme`] does what the README
-//! begins with where io_uring is refused. The program is the binary `commands` under the name [`PROGRAM`], so that what is
-//! tried is what was built with the tests.
+//! [`outputs`] compares command output with transcripts; [`bytes`] sends arbitrary bytes through `produce` and `consume`; [`restart`] kills
+//! the broker in the middle of `produce`; [`mishaps`] removes the files of individual partitions; [`confined`] runs the broker and demo as
+//! an ordinary user with low limits; [`readme`] runs the README's first commands with io_uring blocked. The program is the `commands`
+//! binary invoked as [`PROGRAM`], so the code under test is what was built with the tests.
 
 pub mod bytes;
 pub mod confined;
@@ -17,5 +16,5 @@ pub mod restart;
 mod place;
 mod shell;
 
-/// The name under which the binary is the program.
+/// The name under which the binary acts as the command line program.
 pub const PROGRAM: &str = "ringmain";

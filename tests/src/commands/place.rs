@@ -1,4 +1,4 @@
-//! Where a trial happens: a directory of its own on a real disk, with the program in it, gone in the end.
+//! A trial's temporary directory, which is on a real disk and contains the program.
 
 use std::fs;
 use std::io;
@@ -10,14 +10,15 @@ use tempfile::TempDir;
 use super::error::CommandsError;
 use super::{PROGRAM, confined};
 
-/// An empty directory to work in, and beside it the program.
+/// An empty working directory, with the program next to it.
 #[derive(Debug)]
 pub(super) struct Place {
     root: TempDir,
 }
 
 impl Place {
-    /// Beside the build, which is on a disk, where an ordinary user gets there; elsewhere only what is temporary may be.
+    /// Creates the directory next to the build output, which is on a disk, if an ordinary user can reach it; otherwise in the temporary
+    /// directory.
     pub(super) fn make() -> Result<Self, CommandsError> {
         let root = make_root().map_err(CommandsError::io("making a directory for a trial"))?;
         let place = Self { root };
@@ -25,27 +26,27 @@ impl Place {
         Ok(place)
     }
 
-    /// Where commands run.
+    /// Returns the working directory for commands.
     pub(super) fn work(&self) -> PathBuf {
         self.root.path().join("work")
     }
 
-    /// Where the program lies, for `PATH`.
+    /// Returns the program's directory, for `PATH`.
     pub(super) fn programs(&self) -> PathBuf {
         self.root.path().join("bin")
     }
 
-    /// Where a broker logs.
+    /// Returns the path of the broker's log.
     pub(super) fn log(&self) -> PathBuf {
         self.root.path().join("log")
     }
 
-    /// The program itself.
+    /// Returns the path of the program.
     pub(super) fn program(&self) -> PathBuf {
         self.programs().join(PROGRAM)
     }
 
-    /// This binary under its other names; it is not copied where a second name will do.
+    /// Installs this binary under its other names, linking instead of copying if possible.
     fn install(&self) -> io::Result<()> {
         fs::create_dir(self.work())?;
         fs::create_dir(self.programs())?;

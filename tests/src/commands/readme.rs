@@ -1,4 +1,4 @@
-//! The README's first commands as somebody runs them in a container: word for word, where io_uring is refused.
+//! Runs the README's first commands verbatim with io_uring blocked, as in a container.
 
 use super::error::CommandsError;
 use super::place::Place;
@@ -6,15 +6,15 @@ use super::{confined, shell};
 use crate::crash::place::free_address;
 
 const README: &str = include_str!("../../../README.md");
-/// With what the block begins that serves, produces and consumes.
+/// The start of the block that serves, produces and consumes.
 const BLOCK: &str = "```sh run\nringmain serve ";
-/// What is produced there, as it is consumed.
+/// The records that the block produces, as printed when consumed.
 const RECORDS: [&str; 3] = ["customer-1=tea", "customer-2=coffee", "customer-1=cake"];
 
-/// Runs them, and gives what the broker said when it was ready.
+/// Runs the commands and returns the broker's ready message.
 ///
 /// # Errors
-/// When one of them fails, or a record does not come back.
+/// Fails if a command fails or a record does not come back.
 pub fn run() -> Result<String, CommandsError> {
     let place = Place::make()?;
     let address =

@@ -1,5 +1,5 @@
-//! A broker killed and started again in the middle of `topic produce`: the command ends well, no record is missing, none
-//! is there twice, and their order is that of the input.
+//! Kills and restarts the broker during `topic produce`. The command must succeed, and every record must be stored exactly once, in input
+//! order.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
@@ -15,7 +15,7 @@ use crate::crash::place::free_address;
 
 /// Records between two kills.
 const RECORDS_A_KILL: usize = 20_000;
-/// Of them, those that are sent while the broker is down or about to be.
+/// How many of those records are sent while the broker is down or about to be killed.
 const RECORDS_AROUND_A_KILL: usize = 5_000;
 
 /// What was sent.
@@ -27,10 +27,10 @@ pub struct RestartReport {
     pub kills: usize,
 }
 
-/// Produces while the broker is killed so many times.
+/// Produces records while killing the broker `kills` times.
 ///
 /// # Errors
-/// When a record is missing, is there twice or out of order, or the trial could not be made.
+/// Fails if a record is missing, duplicated or out of order, or if the trial cannot be run.
 pub fn run(kills: usize) -> Result<RestartReport, CommandsError> {
     let place = Place::make()?;
     let address =
@@ -50,7 +50,7 @@ pub fn run(kills: usize) -> Result<RestartReport, CommandsError> {
         .map_err(CommandsError::io("starting a command"))?;
     let mut input = produce.stdin.take().expect("it was asked for");
     let output = BufReader::new(produce.stdout.take().expect("it was asked for"));
-    // Read all the time: a command that cannot write reads no further.
+    // Drain the output continuously: a command that is blocked on writing stops reading its input.
     let (sender, reported) = mpsc::channel();
     let reader = thread::spawn(move || {
         output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)).unwrap_or_default();
@@ -64,7 +64,7 @@ pub fn run(kills: usize) -> Result<RestartReport, CommandsError> {
     for kill in 1..=kills {
         let reached = kill * RECORDS_A_KILL;
         send(reached - RECORDS_A_KILL..reached)?;
-        // So that some are stored, some on their way, and some still to come.
+        // Kill when some records are stored, some are in flight, and some are not yet sent.
         while acknowledged < reached - RECORDS_AROUND_A_KILL {
             let line = reported.recv();
             line.map_err(|_| CommandsError::broken("`topic produce` ended before its input did"))?;
@@ -97,7 +97,7 @@ fn start(place: &Place, address: SocketAddr) -> Result<Broker, CommandsError> {
     Ok(Broker::start_command(serve.current_dir(place.work()), &place.log())?)
 }
 
-/// All numbers in their order.
+/// Checks that the output contains all record numbers in order.
 fn check(output: &[u8], records: usize) -> Result<(), CommandsError> {
     let text = String::from_utf8_lossy(output);
     let mut lines = text.lines();

@@ -7,12 +7,12 @@ use std::thread;
 use super::error::CommandsError;
 use super::place::Place;
 
-/// What a command may take before it is taken for hung.
+/// A command that takes longer is considered hung.
 const SECONDS_MAX: u32 = 120;
-/// What `timeout` exits with when it had to end the command.
+/// The exit code of `timeout` when it had to terminate the command.
 const TIMED_OUT: i32 = 124;
 
-/// What a command line said, and how it ended.
+/// The output and exit status of a command line.
 #[derive(Debug)]
 pub(super) struct Said {
     pub(super) stdout: Vec<u8>,
@@ -21,7 +21,7 @@ pub(super) struct Said {
 }
 
 impl Said {
-    /// What it printed, if it did so with exit code 0 and without a word on stderr.
+    /// Returns standard output if the command exited with 0 and wrote nothing to stderr.
     pub(super) fn quietly(self, line: &str) -> Result<Vec<u8>, CommandsError> {
         let Self { stdout, stderr, exit } = self;
         if exit == 0 && stderr.is_empty() {
@@ -32,7 +32,7 @@ impl Said {
     }
 }
 
-/// Runs `line` in the place's directory, with `stdin`, and these variables beside those of this process.
+/// Runs `line` in the trial's directory, with `stdin` and additional environment variables.
 pub(super) fn run(
     place: &Place,
     variables: &[(&str, String)],
@@ -44,7 +44,7 @@ pub(super) fn run(
         .args(["--kill-after=5", &SECONDS_MAX.to_string(), "bash", "-o", "pipefail", "-c", line])
         .current_dir(place.work())
         .env("PATH", format!("{}:{path}", place.programs().display()))
-        // What people see who have set nothing.
+        // Reproduce the environment of a user who has configured nothing.
         .env_remove("RINGMAIN_BROKER")
         .env("COLUMNS", "100")
         .env("LC_ALL", "C.UTF-8")
@@ -55,7 +55,7 @@ pub(super) fn run(
         .spawn()
         .map_err(CommandsError::io("starting a shell"))?;
     let mut input = process.stdin.take().expect("it was asked for");
-    // A command may end without reading all of it.
+    // A command may exit without reading all of its input.
     let writer = thread::spawn(move || drop(input.write_all(&stdin)));
     let output = process.wait_with_output().map_err(CommandsError::io("waiting for a shell"))?;
     writer.join().expect("writing does not panic");

@@ -1,12 +1,12 @@
-//! The broker killed with SIGKILL on a real disk, over and over, under a producer that lives through all of it; and the
-//! proof by the disk's own counters that what is acknowledged was synced.
+//! Repeatedly kills the broker with SIGKILL on a real disk, under a producer that keeps running. Also verifies, with the disk's own
+//! counters, that acknowledged records were synced.
 //!
-//! [`kills`] is what the binary `crash` runs, [`synced`] is what the binary `synced` runs. Broker and producer are
-//! processes of their own: `crash` started in one of its hidden modes. The producer speaks the wire format with nothing
-//! of the client's code, and the log is read with nothing of the broker's, so that neither judges itself.
+//! The `crash` binary runs [`kills`], and the `synced` binary runs [`synced`]. The broker and producer are separate processes: `crash`
+//! started in one of its hidden modes. The producer implements the wire format without the client's code, and the log is read without the
+//! broker's code, so that neither verifies itself.
 //!
-//! That `synced` can fail is shown with `tests/crash/mutations/remove-sync.patch`: applied to a copy of the tree
-//! (`patch -p1`), the same command, `cargo run --release --package ringmain-tests --bin synced`, must exit with 1.
+//! To confirm that `synced` can fail, apply `tests/crash/mutations/remove-sync.patch` to a copy of the tree (`patch -p1`): `cargo run
+//! --release --package ringmain-tests --bin synced` must then exit with 1.
 
 pub mod error;
 pub mod kills;

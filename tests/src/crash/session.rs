@@ -32,7 +32,7 @@ pub enum SessionError {
     Frame(FrameError),
     /// What came answers something else.
     WrongAnswer,
-    /// The broker said no.
+    /// The broker rejected a request.
     Refused {
         /// The error's number.
         error: u16,

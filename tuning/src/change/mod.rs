@@ -1,6 +1,6 @@
-//! Settings are written, remembered, and put back.
+//! Applies host settings, records the previous values, and reverts them.
 //!
-//! What a setting was is on disk before it is written, so whatever ends a change half-way, all of it can be put back.
+//! A setting's previous value is saved to disk before the setting is written, so an interrupted change can always be reverted.
 
 mod record;
 
@@ -11,45 +11,45 @@ use crate::check::Setting;
 
 pub use record::{Change, Record};
 
-/// A host whose settings can be read and written, and that keeps the record of what was changed.
+/// A host whose settings can be read and written, and which stores the record of changes.
 pub trait Host {
-    /// The text of a setting.
+    /// Reads a setting.
     ///
     /// # Errors
-    /// Those of the file.
+    /// Fails if the file cannot be read.
     fn read(&self, path: &str) -> io::Result<String>;
 
     /// Writes a setting.
     ///
     /// # Errors
-    /// Those of the file, and what the kernel refuses.
+    /// Fails if the file cannot be written or the kernel rejects the value.
     fn write(&mut self, path: &str, value: &str) -> io::Result<()>;
 
-    /// What was changed since the host was started; nothing where there is no record.
+    /// Returns the changes made since the host booted; empty if there is no record.
     ///
     /// # Errors
-    /// When there is a record that cannot be read.
+    /// Fails if a record exists but cannot be read.
     fn record(&self) -> io::Result<Record>;
 
-    /// Keeps the record, durably, in place of the one before; an empty one need not be kept.
+    /// Durably replaces the stored record. An empty record need not be stored.
     ///
     /// # Errors
-    /// Those of the file.
+    /// Fails if the file cannot be written.
     fn keep(&mut self, record: &Record) -> io::Result<()>;
 }
 
-/// What came of changing settings, or of putting them back.
+/// The result of applying or reverting settings.
 #[derive(Debug, Default)]
 pub struct Outcome {
-    /// What was written.
+    /// The changes that were written.
     pub written: Vec<Change>,
-    /// What could not be.
+    /// The changes that failed, with their errors.
     pub failed: Vec<(Change, io::Error)>,
-    /// What somebody else has changed meanwhile, with what it is now: it was left alone.
+    /// Settings left untouched because something else has changed them since, with their current values.
     pub left: Vec<(Change, String)>,
 }
 
-/// What writing `settings` would change. Those that are so already, and those that cannot be read, are left out.
+/// Returns the changes that writing `settings` would make, omitting settings that already match or cannot be read.
 pub fn plan(host: &impl Host, settings: &[Setting]) -> Vec<Change> {
     let changes = settings.iter().filter_map(|Setting { path, value }| {
         let was = chosen(&host.read(path).ok()?).to_owned();
@@ -58,10 +58,10 @@ pub fn plan(host: &impl Host, settings: &[Setting]) -> Vec<Change> {
     changes.collect()
 }
 
-/// Writes what is not so yet. One that fails does not keep the others from being written.
+/// Writes the settings that differ from their current values. One failure does not stop the others.
 ///
 /// # Errors
-/// When the record cannot be read or kept: then nothing was written.
+/// Fails if the record cannot be read or saved, in which case nothing was written.
 pub fn apply(host: &mut impl Host, settings: &[Setting]) -> io::Result<Outcome> {
     let changes = plan(host, settings);
     let before = host.record()?;
@@ -86,17 +86,17 @@ pub fn apply(host: &mut impl Host, settings: &[Setting]) -> io::Result<Outcome> 
     Ok(outcome)
 }
 
-/// Puts back what was changed, the latest first. What cannot be put back stays in the record.
+/// Reverts the recorded changes, newest first. Changes that cannot be reverted stay in the record.
 ///
 /// # Errors
-/// When the record cannot be read or kept.
+/// Fails if the record cannot be read or saved.
 pub fn revert(host: &mut impl Host) -> io::Result<Outcome> {
     let mut record = host.record()?;
     let mut outcome = Outcome::default();
     for Change { path, was, now } in record.changes().iter().rev().cloned().collect::<Vec<_>>() {
         let back = Change { path, was: now, now: was };
         match host.read(&back.path).map(|text| chosen(&text).to_owned()) {
-            // Where a change was recorded and never made, or is undone already.
+            // The change was recorded but never made, or is already reverted.
             Ok(current) if current == back.now => {}
             Ok(current) if current != back.was => outcome.left.push((back.clone(), current)),
             Ok(_) => match write(host, &back.path, &back.now) {
@@ -117,7 +117,7 @@ pub fn revert(host: &mut impl Host) -> io::Result<Outcome> {
     Ok(outcome)
 }
 
-/// Writes a setting and looks whether the kernel took it.
+/// Writes a setting and verifies that the kernel applied it.
 fn write(host: &mut impl Host, path: &str, value: &str) -> io::Result<()> {
     host.write(path, value)?;
     let text = host.read(path)?;

@@ -1,4 +1,4 @@
-//! What was changed on a host since it was started.
+//! The record of settings changed since the host booted.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,25 +7,25 @@ use serde::{Deserialize, Serialize};
 pub struct Change {
     /// The file.
     pub path: String,
-    /// What it was.
+    /// The previous value.
     pub was: String,
-    /// What was written.
+    /// The new value.
     pub now: String,
 }
 
-/// All changes, in the order in which they were made first. Each setting stands there once.
+/// All changes, in the order in which they were first made. Each setting appears once.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
     changes: Vec<Change>,
 }
 
 impl Record {
-    /// The changes, the first one first.
+    /// Returns the changes, oldest first.
     pub fn changes(&self) -> &[Change] {
         &self.changes
     }
 
-    /// Adds a change. Of a setting that was changed before, what it was at first is kept.
+    /// Adds a change. If the setting was changed before, its original value is kept.
     pub(super) fn add(&mut self, change: &Change) {
         match self.changes.iter_mut().find(|earlier| earlier.path == change.path) {
             Some(earlier) => earlier.now.clone_from(&change.now),
@@ -33,12 +33,12 @@ impl Record {
         }
     }
 
-    /// Forgets a setting.
+    /// Removes a setting's entry.
     pub(super) fn remove(&mut self, path: &str) {
         self.changes.retain(|change| change.path != path);
     }
 
-    /// Says of a setting again what `before` said.
+    /// Restores a setting's entry to its state in `before`.
     pub(super) fn restore_entry(&mut self, path: &str, before: &Self) {
         let earlier = before.changes.iter().find(|change| change.path == path);
         match (self.changes.iter_mut().find(|change| change.path == path), earlier) {

@@ -1,4 +1,4 @@
-//! Changes on a host in memory that refuses what it is told to.
+//! Tests changes on an in-memory host that can be configured to reject writes.
 
 use std::collections::BTreeMap;
 
@@ -96,7 +96,7 @@ fn what_is_refused_does_not_keep_others_from_being_changed_and_put_back() {
 fn a_change_that_ended_half_way_is_put_back() {
     let mut host = FakeHost::new(&[("a", "1"), ("b", "1")]);
     let changes = plan(&host, &settings(&[("a", "2"), ("b", "2")]));
-    // What a process leaves behind that dies after its first write.
+    // Simulates a process that dies after its first write.
     changes.iter().for_each(|change| host.record.add(change));
     host.write("a", "2").unwrap();
     let reverted = revert(&mut host).unwrap();
@@ -116,7 +116,7 @@ fn what_somebody_else_has_changed_since_is_left_alone() {
 
 #[test]
 fn a_setting_that_the_kernel_ignores_has_failed() {
-    /// Takes everything and changes nothing.
+    /// A host that accepts every write but changes nothing.
     struct Deaf(Record);
     impl Host for Deaf {
         fn read(&self, _: &str) -> io::Result<String> {

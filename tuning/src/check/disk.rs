@@ -1,4 +1,4 @@
-//! The disks below the data directory.
+//! Checks of the disks underlying the data directory.
 
 use super::{Check, Cost, Fix, Seen};
 use crate::capture::{Capture, chosen};
@@ -15,7 +15,7 @@ pub(super) const WRITE_CACHE: Check = Check {
             };
             match (cache, capture.number(&format!("{queue}/fua"))) {
                 ("write back", Some(0)) => {
-                    // Telling the kernel that there is no cache would only end the flushes, not the loss of what is in it.
+                    // No fix: telling the kernel that there is no cache would stop the flushes, but cached data could still be lost.
                     Seen::costs(disk, "write back without FUA", Cost::Microseconds, None)
                 }
                 ("write back", _) => Seen::fine(disk, "write back with FUA"),
@@ -68,13 +68,13 @@ pub(super) const MERGES: Check = Check {
     },
 };
 
-/// Whether a head has to move. Virtual disks say so of whatever their host has below them, and leave the order to it.
+/// Returns whether the disk is rotational. Virtual disks claim to be regardless of their backing storage, and leave ordering to the host.
 fn rotates(capture: &Capture, disk: &str, queue: &str) -> bool {
     let is_virtual = ["vd", "xvd"].iter().any(|kind| disk.starts_with(kind));
     !is_virtual && capture.number(&format!("{queue}/rotational")) == Some(1)
 }
 
-/// Looks at each disk with the folder of its queue.
+/// Runs a check on each disk, passing its name and its queue directory.
 fn for_each_disk(capture: &Capture, look: impl Fn(&str, &str) -> Seen) -> Vec<Seen> {
     if capture.disks.is_empty() {
         return vec![Seen::unknown("", "the disk of the directory cannot be seen")];

@@ -1,4 +1,4 @@
-//! The filesystem of the data directory.
+//! Checks of the data directory's filesystem.
 
 use super::{Check, Cost, Fix, Seen};
 use crate::capture::Capture;
@@ -55,7 +55,7 @@ pub(super) const DIRECT_IO: Check = Check {
 };
 
 fn direct_io(capture: &Capture) -> Seen {
-    /// The block of the broker's log.
+    /// Block size of the broker's log.
     const BLOCK_BYTES: u32 = 4096;
     let fix = || Fix::by_hand("put the data directory on a disk with ext4 or xfs");
     match (capture.direct_io.as_str(), capture.direct_io_alignment) {

@@ -1,4 +1,4 @@
-//! What the kernel offers this process, and how much of it.
+//! Checks of kernel features and process resource limits.
 
 use super::{Check, Cost, Fix, Seen};
 use crate::capture::Capture;
@@ -9,7 +9,7 @@ pub(super) const VERSION: Check = Check {
     effect: "an older kernel lacks what the broker wants of io_uring: it runs on epoll, and acknowledges later",
     source: "io_uring_setup(2), IORING_SETUP_DEFER_TASKRUN",
     look: |capture| {
-        /// The first that has all of it.
+        /// The first version with all the required io_uring features.
         const VERSION_MIN: (u32, u32) = (6, 1);
         let Some(release) = capture.text("/proc/sys/kernel/osrelease") else {
             return vec![Seen::unknown("", "/proc/sys/kernel/osrelease cannot be read")];
@@ -57,7 +57,7 @@ fn ring(capture: &Capture) -> Seen {
     Seen::costs("", format!("{by} ({error})"), Cost::Microseconds, Fix::by_hand(fix))
 }
 
-/// Whether system calls of this process pass a filter (proc(5), `Seccomp`).
+/// Returns whether this process runs under a seccomp filter (proc(5), `Seccomp`).
 fn is_filtered(capture: &Capture) -> bool {
     let status = capture.text("/proc/self/status").unwrap_or_default();
     status
@@ -71,7 +71,7 @@ pub(super) const OPEN_FILES: Check = Check {
     effect: "each connection is an open file: clients beyond the limit wait until others have gone",
     source: "getrlimit(2), RLIMIT_NOFILE; the broker raises the soft limit to the hard one",
     look: |capture| {
-        /// Room for a thousand connections on each of a few shards.
+        /// Enough for a thousand connections on each of a few shards.
         const FILES_MIN: u64 = 4096;
         let fix = "LimitNOFILE=65536 in the [Service] section of its systemd unit, or ulimit -Hn 65536 before it starts";
         vec![limit(capture, "Max open files", FILES_MIN, Cost::Service, fix)]
@@ -91,7 +91,7 @@ pub(super) const LOCKED_MEMORY: Check = Check {
     },
 };
 
-/// The hard limit in the line of `/proc/self/limits` that begins with `name`.
+/// Checks the hard limit in the line of `/proc/self/limits` that begins with `name`.
 fn limit(capture: &Capture, name: &str, min: u64, cost: Cost, fix: &str) -> Seen {
     let limits = capture.text("/proc/self/limits").unwrap_or_default();
     let values = limits.lines().find_map(|line| line.strip_prefix(name));

@@ -1,4 +1,4 @@
-//! What the kernel does with memory behind a broker's back.
+//! Checks of kernel memory management: swap and transparent huge pages.
 
 use super::{Check, Cost, Fix, Seen};
 use crate::capture::{Capture, chosen};
@@ -16,7 +16,7 @@ fn swap(capture: &Capture) -> Seen {
     let Some(swaps) = capture.text("/proc/swaps") else {
         return Seen::unknown("", "/proc/swaps cannot be read");
     };
-    // Its first line is a head.
+    // The first line is a header.
     if swaps.lines().count() < 2 {
         return Seen::fine("", "none");
     }

@@ -1,7 +1,7 @@
-//! What is looked at on a host, what it should be, and what it costs where it is not.
+//! Host checks: what is inspected, the recommended value, and the cost of deviating from it.
 //!
-//! A further check is a row in [`CHECKS`] and a function over a [`Capture`]. What it says of latency is documented or
-//! was measured, and `source` says where.
+//! To add a check, add a row to [`CHECKS`] and a function of a [`Capture`]. Every claim about latency is documented or measured, and
+//! `source` cites where.
 
 mod disk;
 mod filesystem;
@@ -12,21 +12,21 @@ mod processor;
 
 use crate::capture::Capture;
 
-/// Something that is looked at.
+/// One aspect of a host that is checked.
 #[derive(Debug)]
 pub struct Check {
-    /// What it is called: a stable name in snake_case.
+    /// A stable name in snake_case.
     pub name: &'static str,
-    /// What it should be.
+    /// The recommended state.
     pub wanted: &'static str,
-    /// What happens where it is not.
+    /// The consequence of deviating from the recommendation.
     pub effect: &'static str,
-    /// Who says so: a page of a manual, a file of the kernel's `Documentation/`, or a measurement.
+    /// The source of the claim: a manual page, a file in the kernel's `Documentation/`, or a measurement.
     pub source: &'static str,
     look: fn(&Capture) -> Vec<Seen>,
 }
 
-/// All of them.
+/// All checks.
 pub const CHECKS: &[Check] = &[
     kernel::VERSION,
     kernel::RING,
@@ -51,7 +51,7 @@ pub const CHECKS: &[Check] = &[
     network::RESERVED_PORTS,
 ];
 
-/// What a check found in one place.
+/// A check's result for one subject.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Seen {
     subject: String,
@@ -59,67 +59,67 @@ pub(crate) struct Seen {
     verdict: Verdict,
 }
 
-/// A check, where it was made, and what came of it.
+/// A check, its subject and its result.
 #[derive(Clone, Debug)]
 pub struct Finding {
-    /// What was looked at.
+    /// The check that was run.
     pub check: &'static Check,
-    /// The disk, interface or mount point that it is about; empty where that is the whole host.
+    /// The disk, interface or mount point concerned; empty for the whole host.
     pub subject: String,
-    /// What it is.
+    /// The current state.
     pub current: String,
-    /// Whether that is good.
+    /// Whether the state is as recommended.
     pub verdict: Verdict,
 }
 
-/// Whether something is as it should be.
+/// Whether a state is as recommended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It is.
+    /// The state is as recommended.
     Fine,
-    /// It cannot be seen from here.
+    /// The state cannot be determined.
     Unknown,
-    /// It is not.
+    /// The state deviates from the recommendation.
     Costs {
-        /// How much.
+        /// The severity.
         cost: Cost,
-        /// What can be done about it here.
+        /// How to fix it on this host, if possible.
         fix: Option<Fix>,
     },
 }
 
-/// What something costs, the worst first.
+/// The severity of a finding, worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cost {
-    /// No broker starts, or one does without what it should have.
+    /// The broker cannot start, or runs without something that it should have.
     Service,
     /// Some requests take milliseconds longer.
     Milliseconds,
     /// Some requests take ten to hundreds of microseconds longer.
     Microseconds,
-    /// Hardly anything for a single request; processor time under load, or a start that fails now and then.
+    /// Negligible for a single request, but costs CPU time under load or makes startup fail occasionally.
     Little,
 }
 
-/// What can be done.
+/// A remedy for a finding.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fix {
-    /// Files that can be written while the host runs.
+    /// Settings that can be written at run time.
     Settings(Vec<Setting>),
-    /// What has to be done by hand, with the place.
+    /// Manual instructions, including where to apply them.
     ByHand(String),
 }
 
-/// A file of `/proc` or `/sys`, and what is to be written into it.
+/// A file in `/proc` or `/sys` and the value to write to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
     /// The file.
     pub path: String,
-    /// The text.
+    /// The value to write.
     pub value: String,
 }
 
-/// Looks at everything: first what costs most, then what is fine, then what cannot be seen.
+/// Runs all checks. Returns the problems first, worst to mildest, then the passed checks, then the unknown ones.
 pub fn check(capture: &Capture) -> Vec<Finding> {
     let mut findings: Vec<Finding> = CHECKS
         .iter()
@@ -142,7 +142,7 @@ pub fn check(capture: &Capture) -> Vec<Finding> {
 }
 
 impl Finding {
-    /// What can be done about it.
+    /// Returns the remedy, if there is one.
     pub fn fix(&self) -> Option<&Fix> {
         match &self.verdict {
             Verdict::Costs { fix, .. } => fix.as_ref(),
@@ -152,7 +152,7 @@ impl Finding {
 }
 
 impl Cost {
-    /// Its stable name in snake_case.
+    /// Returns the stable name in snake_case.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Service => "service",
@@ -168,7 +168,7 @@ impl Seen {
         Self { subject: subject.to_owned(), current: current.into(), verdict: Verdict::Fine }
     }
 
-    /// Something that cannot be seen, with the reason.
+    /// Creates a result for a state that cannot be determined, with the reason.
     fn unknown(subject: &str, why: &str) -> Self {
         Self { subject: subject.to_owned(), current: why.to_owned(), verdict: Verdict::Unknown }
     }
@@ -183,7 +183,7 @@ impl Fix {
         Some(Self::ByHand(words.into()))
     }
 
-    /// The same value for each of the files.
+    /// Creates a fix that writes `value` to each of the files.
     fn settings(paths: impl IntoIterator<Item = String>, value: &str) -> Option<Self> {
         let settings = paths.into_iter().map(|path| Setting { path, value: value.to_owned() });
         Some(Self::Settings(settings.collect()))

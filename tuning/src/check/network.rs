@@ -1,4 +1,4 @@
-//! How packets come in, and to which ports.
+//! Checks of packet reception and reserved ports.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ pub(super) const QUEUES: Check = Check {
         let mut queues: BTreeMap<&str, usize> = BTreeMap::new();
         for (path, _) in capture.each("/sys/class/net/", "/rps_cpus") {
             let interface = path.split('/').nth(4).unwrap_or_default();
-            // Those without a device are made of software.
+            // Interfaces without a device are virtual.
             if capture.text(&format!("/sys/class/net/{interface}/device/uevent")).is_some() {
                 *queues.entry(interface).or_default() += 1;
             }
@@ -48,7 +48,7 @@ pub(super) const BUSY_POLLING: Check = Check {
     },
 };
 
-/// Where the first shard of a node listens for other nodes, and where up to 63 others do.
+/// The peer ports of a node's first shard and of up to 63 further shards.
 const NODE_PORTS: &str = "33092,33100-33163";
 
 pub(super) const RESERVED_PORTS: Check = Check {
@@ -79,7 +79,7 @@ fn reserved_ports(capture: &Capture) -> Seen {
     Seen::costs("", current, Cost::Little, Fix::settings([RESERVED.to_owned()], &list(&reserved)))
 }
 
-/// Numbers as the kernel writes them: [`numbers`] reads that.
+/// Formats numbers as a kernel list, the inverse of [`numbers`].
 fn list(numbers: &BTreeSet<u32>) -> String {
     let mut ranges: Vec<(u32, u32)> = Vec::new();
     for &number in numbers {

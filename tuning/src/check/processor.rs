@@ -1,11 +1,11 @@
-//! Cores: how fast they wake up, who else uses them, and who interrupts them.
+//! Checks of the CPU cores: wake-up latency, sharing and interrupts.
 
 use std::collections::BTreeSet;
 
 use super::{Check, Cost, Fix, Seen, Setting};
 use crate::capture::{Capture, numbers};
 
-/// One folder for each core, beside others.
+/// Path prefix of the per-core directories. It also matches some other entries.
 const CORES: &str = "/sys/devices/system/cpu/cpu";
 
 pub(super) const IDLE_STATES: Check = Check {
@@ -75,7 +75,7 @@ pub(super) const CLOCK_SOURCE: Check = Check {
     look: |capture| {
         const CURRENT: &str = "/sys/devices/system/clocksource/clocksource0/current_clocksource";
         const AVAILABLE: &str = "/sys/devices/system/clocksource/clocksource0/available_clocksource";
-        /// Those that the vDSO can read.
+        /// The clock sources that the vDSO can read.
         const FAST: &[&str] = &["tsc", "kvm-clock", "hyperv_clocksource_tsc_page", "arch_sys_counter"];
         let Some(current) = capture.text(CURRENT) else {
             return vec![Seen::unknown("", "the kernel does not say")];
@@ -109,7 +109,7 @@ fn threads(capture: &Capture) -> Seen {
     if cores.len() == siblings.len() {
         return Seen::fine("", format!("{} cores, a thread each", cores.len()));
     }
-    // Shard i is bound to the thread of that number: the first ones have to be of different cores.
+    // Shard i is pinned to hardware thread i, so the first threads must be on different cores.
     let first = u32::try_from(cores.len()).unwrap_or(u32::MAX);
     let are_apart = cores.iter().all(|threads| threads.iter().filter(|&&thread| thread < first).count() == 1);
     let current = format!("{} threads on {} cores", siblings.len(), cores.len());
@@ -165,7 +165,7 @@ fn interrupts_of(capture: &Capture, device: &str, interrupts: &[u32]) -> Seen {
     let counted: Vec<(u32, u64)> =
         interrupts.iter().map(|&interrupt| (interrupt, times(capture, interrupt))).collect();
     let all: u64 = counted.iter().map(|(_, times)| times).sum();
-    // Beside its queues a device has interrupts that hardly ever come.
+    // Ignore the rarely raised interrupts that a device has besides those of its queues.
     let busy: Vec<u32> =
         counted.iter().filter(|(_, times)| *times > all / 100).map(|(interrupt, _)| *interrupt).collect();
     let target = |interrupt: &u32| {
@@ -190,7 +190,7 @@ fn interrupts_of(capture: &Capture, device: &str, interrupts: &[u32]) -> Seen {
     }
 }
 
-/// How often an interrupt came, on all cores together (proc(5), `/proc/interrupts`).
+/// Returns an interrupt's total count over all cores (proc(5), `/proc/interrupts`).
 fn times(capture: &Capture, interrupt: u32) -> u64 {
     let lines = capture.text("/proc/interrupts").unwrap_or_default().lines();
     let mut named = lines.filter_map(|line| line.trim_start().split_once(':'));

@@ -1,4 +1,4 @@
-//! Whole hosts, as they were captured or composed: see `fixtures/README.md`.
+//! Tests the checks against captured or hand-written hosts; see `fixtures/README.md`.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ fn capture(fixture: &str) -> Capture {
     serde_json::from_str(fixture).expect("fixtures are captures")
 }
 
-/// What costs something, as `name subject: current`, the worst first.
+/// Returns the problems found, as `name subject: current`, worst first.
 fn costly(fixture: &str) -> Vec<String> {
     let findings = check(&capture(fixture));
     let costly = findings.iter().filter(|finding| matches!(finding.verdict, Verdict::Costs { .. }));
@@ -31,7 +31,7 @@ fn unknown(fixture: &str) -> Vec<&'static str> {
         .collect()
 }
 
-/// The settings that the check of that name wants written.
+/// Returns the settings that the named check recommends writing.
 fn settings(fixture: &str, name: &str) -> Vec<(String, String)> {
     let findings = check(&capture(fixture));
     let fixes = findings.iter().filter(|finding| finding.check.name == name).filter_map(Finding::fix);
@@ -120,7 +120,7 @@ fn a_laptop_that_saves_power() {
             "network_queues wlan0: 1 for 8 cores",
         ]
     );
-    // Shards 0 to 3 would sit on two cores.
+    // Shards 0 to 3 would share two cores.
     let threads =
         check(&capture(LAPTOP)).into_iter().find(|finding| finding.check.name == "hardware_threads");
     let words = "ringmain serve --shards 4 --no-pin, or nosmt among the kernel's arguments".to_owned();

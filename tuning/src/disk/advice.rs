@@ -1,4 +1,4 @@
-//! The file in a data directory that says what its disk was measured to like.
+//! The file in a data directory that stores the settings recommended for its disk.
 
 use std::fmt;
 
@@ -6,55 +6,55 @@ use serde::{Deserialize, Serialize};
 
 use super::{DEPTHS, GROUP_BYTES};
 
-/// Its name in the data directory.
+/// The file's name in the data directory.
 pub const FILE_NAME: &str = "disk.toml";
 
-/// What the file begins with, for whoever opens it.
+/// The explanatory comment at the top of the file.
 const HEAD: &str = "\
 # What `ringmain tune disk` recommends for this disk. `ringmain serve` reads it at its start; its flags and settings win.
 # Remove this file to have the defaults.
 ";
 
-/// What is recommended for a disk.
+/// The recommended settings for a disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Advice {
-    /// The filesystem that was measured, as [`filesystem_id`](crate::live::filesystem_id) tells it from others.
+    /// The measured filesystem, as identified by [`filesystem_id`](crate::live::filesystem_id).
     pub filesystem_id: String,
-    /// Groups of a shard's log that are written at the same time.
+    /// Number of commit groups of a shard's log that are written concurrently.
     pub groups_in_flight: usize,
-    /// Bytes after which a group takes no further entry.
+    /// Size in bytes at which a commit group accepts no further entry.
     pub group_bytes_max: usize,
 }
 
-/// Why there is no advice in a file.
+/// The reason that an advice file is unusable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdviceError {
-    /// It is not what was written.
+    /// The file is corrupt or was edited.
     Damaged(String),
-    /// It is about the disk that the directory was on before.
+    /// The file describes the disk that the directory was on previously.
     OtherDisk,
 }
 
 impl Advice {
-    /// The file's text.
+    /// Renders the file's text.
     pub fn render(&self) -> String {
         let values = toml::to_string(self).expect("numbers and names can be written as TOML");
         format!("{HEAD}{values}")
     }
 
-    /// Reads the file of a directory on the filesystem `filesystem_id`.
+    /// Parses the advice file of a directory on the filesystem `filesystem_id`.
     ///
     /// # Errors
-    /// When it says nothing about that one.
+    /// Fails if the file is invalid or describes another filesystem.
     pub fn parse(text: &str, filesystem_id: &str) -> Result<Self, AdviceError> {
         let advice: Self =
             toml::from_str(text).map_err(|error| AdviceError::Damaged(error.message().to_owned()))?;
-        // Anything else was never recommended.
+        // Other values are never recommended.
         if !DEPTHS.contains(&advice.groups_in_flight) || !GROUP_BYTES.contains(&advice.group_bytes_max) {
             return Err(AdviceError::Damaged("its numbers are none that are recommended".to_owned()));
         }
-        // Version 0.1.0 kept the number alone.
+        // Version 0.1.0 stored only the number.
         let number = filesystem_id.split(' ').next();
         if advice.filesystem_id != filesystem_id && Some(advice.filesystem_id.as_str()) != number {
             return Err(AdviceError::OtherDisk);

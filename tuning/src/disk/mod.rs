@@ -1,34 +1,33 @@
-//! How many groups of its log a broker should have in flight on a disk, and how large they should grow.
+//! Chooses how many commit groups a broker should keep in flight on a disk, and their maximum size.
 
 mod advice;
 
 pub use advice::{Advice, AdviceError, FILE_NAME};
 
-/// Groups in flight that are tried, with the smallest groups.
+/// The numbers of groups in flight to try, using the smallest groups.
 pub const DEPTHS: &[usize] = &[1, 2, 4, 8, 16];
-/// Lengths of the largest group that are tried, with the depth that was chosen.
+/// The maximum group sizes to try, at the chosen depth.
 pub const GROUP_BYTES: &[usize] = &[64 << 10, 128 << 10, 256 << 10, 512 << 10, 1 << 20];
 
-/// Of the best throughput, this much is enough: more costs each write latency.
+/// This fraction of the best throughput is sufficient; going further adds latency to every write.
 const ENOUGH: f64 = 0.9;
 
-/// The smallest of the tried `sizes` with which the disk does nearly as much as with the best one; `done` says how much it
-/// did with each.
+/// Returns the smallest of `sizes` whose throughput is close to the best. `done` holds the throughput for each size.
 ///
 /// # Panics
-/// When nothing was tried.
+/// Panics if `sizes` is empty.
 pub fn smallest_sufficient(sizes: &[usize], done: &[f64]) -> usize {
     let best = done.iter().copied().fold(0.0, f64::max);
     let mut tried = sizes.iter().zip(done);
     *tried.find(|(_, done)| **done >= ENOUGH * best).expect("the best one is sufficient").0
 }
 
-/// `usual`, one of the tried `sizes`, unless another one does clearly more: two runs with the same size differ too.
+/// Returns `usual` unless another of `sizes` is clearly faster, since even runs with the same size vary.
 ///
 /// # Panics
-/// When `usual` was not tried.
+/// Panics if `usual` is not in `sizes`.
 pub fn usual_or_clearly_better(usual: usize, sizes: &[usize], done: &[f64]) -> usize {
-    /// Above what runs of one size were seen to differ by on a busy virtual machine.
+    /// Exceeds the variation observed between runs of one size on a busy virtual machine.
     const CLEARLY: f64 = 1.25;
     let tried = || sizes.iter().copied().zip(done.iter().copied());
     let (_, done_usually) = tried().find(|(size, _)| *size == usual).expect("the usual one was tried");

@@ -1,4 +1,4 @@
-//! The host that this process runs on: everything here reads or writes it.
+//! Reads and writes the host that this process runs on.
 
 pub mod signals;
 
@@ -16,7 +16,7 @@ use rustix::io::Errno;
 use crate::capture::{Capture, numbers};
 pub use settings::{RECORD_DEFAULT, RunningHost};
 
-/// What checks look at. Disks are added by name, interrupts by number.
+/// The files that checks read. Per-disk and per-interrupt files are added separately.
 const FILES: &[&str] = &[
     "/proc/self/limits",
     "/proc/self/status",
@@ -43,10 +43,10 @@ const FILES: &[&str] = &[
     "/sys/kernel/mm/transparent_hugepage/enabled",
 ];
 
-/// What is read of each disk, in the folder of its queue.
+/// The files read from each disk's queue directory.
 const QUEUE_FILES: &[&str] = &["fua", "nomerges", "rotational", "scheduler", "write_cache"];
 
-/// Looks at this host. What cannot be read is left out; the directory need not exist yet.
+/// Takes a snapshot of this host, omitting anything unreadable. The directory need not exist yet.
 pub fn capture(directory: &Path) -> Capture {
     let directory = std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
     let existing = directory.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("/"));
@@ -76,7 +76,7 @@ pub fn capture(directory: &Path) -> Capture {
         found.chain(of_disks).chain(of_interrupts).filter_map(|path| read(&path)).collect();
     capture.files = files;
     if let Some(status) = capture.files.get_mut("/proc/self/status") {
-        // The rest is about this process, not about the host.
+        // The other lines describe this process, not the host.
         *status = status.lines().filter(|line| line.starts_with("Seccomp")).collect::<Vec<_>>().join("\n");
     }
     if let Some((path, text)) = read(Path::new("/proc/interrupts")) {
@@ -86,16 +86,16 @@ pub fn capture(directory: &Path) -> Capture {
     capture
 }
 
-/// The type of xfs (statfs(2)).
+/// The filesystem type of xfs (statfs(2)).
 const XFS: i64 = 0x5846_5342;
 
-/// A file's path and text, if it has one.
+/// Returns a file's path and trimmed text, if it is readable.
 fn read(path: &Path) -> Option<(String, String)> {
     let text = fs::read_to_string(path).ok()?;
     Some((path.to_str()?.to_owned(), text.trim().to_owned()))
 }
 
-/// The lines of `/proc/interrupts` that are about these.
+/// Returns the lines of `/proc/interrupts` for the given interrupts.
 fn lines_of(text: &str, interrupts: &BTreeMap<String, Vec<u32>>) -> String {
     let is_wanted = |line: &&str| {
         let number = line.trim_start().split_once(':').and_then(|(number, _)| number.parse().ok());
@@ -104,12 +104,12 @@ fn lines_of(text: &str, interrupts: &BTreeMap<String, Vec<u32>>) -> String {
     text.lines().filter(is_wanted).map(str::trim).collect::<Vec<_>>().join("\n")
 }
 
-/// The mount of a directory and the disks below it.
+/// Returns a directory's mount and the underlying disks.
 fn storage(directory: &Path) -> io::Result<(String, Vec<String>)> {
     let mounts = fs::read_to_string("/proc/self/mountinfo")?;
     let mount = mount_of(&fs::canonicalize(directory)?, &mounts).unwrap_or_default();
     let number = mount.split(' ').nth(2).unwrap_or_default();
-    // Filesystems over several devices have a number of their own, and name one of the devices.
+    // A multi-device filesystem has its own device number, and names one of its devices as the source.
     let source = mount.split_once(" - ").and_then(|(_, rest)| rest.split(' ').nth(1)).unwrap_or_default();
     let by_name = fs::canonicalize(source).ok();
     let by_name =
@@ -122,24 +122,24 @@ fn storage(directory: &Path) -> io::Result<(String, Vec<String>)> {
     Ok((mount.to_owned(), disks))
 }
 
-/// The line of `/proc/self/mountinfo` about the mount that a directory lies on.
+/// Returns the line of `/proc/self/mountinfo` for the mount that contains `directory`.
 fn mount_of<'a>(directory: &Path, mounts: &'a str) -> Option<&'a str> {
     let point = |line: &&str| line.split(' ').nth(4).unwrap_or_default().replace("\\040", " ");
-    // The deepest above it; of two at one place the later one hides the other.
+    // Take the deepest enclosing mount. Of two at the same path, the later hides the earlier.
     mounts.lines().filter(|line| directory.starts_with(point(line))).max_by_key(|line| point(line).len())
 }
 
-/// The options of the mount that a directory lies on, and of its filesystem; none where they cannot be seen.
+/// Returns the mount and filesystem options for `directory`; none if they are not visible.
 pub fn mount_options(directory: &Path) -> Vec<String> {
     let (mount, _) = storage(directory).unwrap_or_default();
     Capture { mount, ..Capture::default() }.mount_options().map(str::to_owned).collect()
 }
 
-/// What tells a filesystem from others: its number (statvfs(3), `f_fsid`), and with xfs, which takes that from the place of the disk among
-/// others, the names that the makers of its disks gave them.
+/// Returns an identifier for a filesystem: its number (statvfs(3), `f_fsid`). On xfs that number depends on the order of the disks, so
+/// their vendor-assigned IDs are appended.
 ///
 /// # Errors
-/// When the directory cannot be looked at.
+/// Fails if the directory cannot be inspected.
 pub fn filesystem_id(directory: &Path) -> io::Result<String> {
     let number = format!("{:x}", rustix::fs::statvfs(directory)?.f_fsid);
     if rustix::fs::statfs(directory)?.f_type != XFS {
@@ -154,7 +154,7 @@ pub fn filesystem_id(directory: &Path) -> io::Result<String> {
     Ok(number + &names.collect::<String>())
 }
 
-/// Names of the disks that a block device rests on, given its folder below `/sys/devices`.
+/// Collects the names of the disks underlying a block device, given its directory under `/sys/devices`.
 fn disks_below(device: &Path, disks: &mut Vec<String>) {
     let slaves: Vec<PathBuf> = fs::read_dir(device.join("slaves"))
         .map(|slaves| slaves.flatten().filter_map(|slave| fs::canonicalize(slave.path()).ok()).collect())
@@ -162,7 +162,7 @@ fn disks_below(device: &Path, disks: &mut Vec<String>) {
     if !slaves.is_empty() {
         return slaves.iter().for_each(|slave| disks_below(slave, disks));
     }
-    // A partition lies in the folder of its disk.
+    // A partition's directory is inside that of its disk.
     let disk = if device.join("partition").exists() { device.parent() } else { Some(device) };
     if let Some(name) = disk.and_then(Path::file_name).and_then(|name| name.to_str())
         && !disks.iter().any(|disk| disk == name)
@@ -182,7 +182,7 @@ fn interrupts(disks: &[String]) -> BTreeMap<String, Vec<u32>> {
         .collect()
 }
 
-/// Those of the nearest device above that has any: a virtio device has them through its slot.
+/// Returns the interrupts of the nearest ancestor device that has any; a virtio device gets them through its slot.
 fn interrupts_of(device: &Path) -> Option<Vec<u32>> {
     let folder = device.ancestors().map(|device| device.join("msi_irqs")).find(|folder| folder.is_dir())?;
     let names =
@@ -192,7 +192,7 @@ fn interrupts_of(device: &Path) -> Option<Vec<u32>> {
     Some(interrupts)
 }
 
-/// Makes a ring as the broker does, and says `ok` or the name of the error.
+/// Tries to create an io_uring as the broker does. Returns `ok` or the name of the error.
 fn try_ring() -> String {
     let made: io::Result<IoUring> = IoUring::builder()
         .setup_single_issuer()
@@ -203,7 +203,7 @@ fn try_ring() -> String {
     made.map_or_else(|error| error_name(&error), |_| "ok".to_owned())
 }
 
-/// Opens a file without a name for direct IO: `ok` or the name of the error, and the alignment that it asks for.
+/// Tries to open an unnamed file for direct IO. Returns `ok` or the name of the error, and the required alignment.
 fn try_direct_io(directory: &Path) -> (String, u32) {
     let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::DIRECT | OFlags::CLOEXEC;
     let file = match rustix::fs::openat(CWD, directory, flags, Mode::RUSR | Mode::WUSR) {
@@ -214,13 +214,13 @@ fn try_direct_io(directory: &Path) -> (String, u32) {
     let Ok(found) = found else { return ("ok".to_owned(), 0) };
     let says = StatxFlags::from_bits_retain(found.stx_mask).contains(StatxFlags::DIOALIGN);
     match found.stx_dio_offset_align {
-        // The file could be opened so, and passes the page cache all the same.
+        // The open succeeded, but IO would still go through the page cache.
         0 if says => ("EOPNOTSUPP".to_owned(), 0),
         bytes => ("ok".to_owned(), bytes),
     }
 }
 
-/// `EPERM` and the like for what is to be expected, else the kernel's words.
+/// Returns a name such as `EPERM` for expected errors, otherwise the OS message.
 fn error_name(error: &io::Error) -> String {
     let names = [
         (Errno::PERM, "EPERM"),

@@ -1,4 +1,4 @@
-//! The settings of the running host, and the file that remembers what they were.
+//! Accesses the running host's settings, and the file that records their previous values.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::change::{Host, Record};
 
-/// Where the record is kept: what `/run` holds is as short-lived as the settings are.
+/// Default path of the record. Like the settings, `/run` does not survive a reboot.
 pub const RECORD_DEFAULT: &str = "/run/ringmain/tune.json";
 
 /// The host that this process runs on.
@@ -17,10 +17,10 @@ pub struct RunningHost {
     record: PathBuf,
 }
 
-/// The record as a file.
+/// The record's file format.
 #[derive(Debug, Serialize, Deserialize)]
 struct RecordFile {
-    /// Which start of the host it is of: with the next one all settings are what they are at a start.
+    /// The boot that the record belongs to. A reboot resets all settings.
     boot_id: String,
     record: Record,
 }
@@ -42,7 +42,7 @@ impl Host for RunningHost {
     }
 
     fn write(&mut self, path: &str, value: &str) -> io::Result<()> {
-        // In one call, and never into a file that is not there. Without its newline, an empty value would not be written at all.
+        // Write in one call and never create the file. Without the newline, an empty value would not be written at all.
         OpenOptions::new().write(true).truncate(true).open(path)?.write_all(format!("{value}\n").as_bytes())
     }
 
@@ -73,7 +73,7 @@ impl Host for RunningHost {
     }
 }
 
-/// Differs from one start of the host to the next (random(4)).
+/// Returns an ID that changes with every boot (random(4)).
 fn boot_id() -> io::Result<String> {
     Ok(fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_owned())
 }

@@ -1,4 +1,4 @@
-//! A small broker in memory that speaks the native protocol, honest or not.
+//! A small in-memory broker that speaks the native protocol and can simulate faults.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -18,7 +18,7 @@ const TOPIC: TopicId = TopicId([7; 16]);
 const FETCH_WAIT: Duration = Duration::from_millis(5);
 pub(super) const PARTITIONS: usize = 2;
 
-/// How the broker treats what it should store.
+/// The fault that the broker simulates, if any.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Honesty {
     Honest,
@@ -26,13 +26,13 @@ pub(super) enum Honesty {
     Forgets,
     /// Stores its fifth batch twice.
     Repeats,
-    /// Stores its fifth batch behind the next of the same partition.
+    /// Stores its fifth batch after the next batch of the same partition.
     Swaps,
     /// Refuses every third batch.
     Refuses,
-    /// Refuses to create a topic, with this code.
+    /// Rejects topic creation with this error code.
     CreatesNone(ErrorCode),
-    /// Is gone with the fifth batch.
+    /// Stops responding at the fifth batch.
     Dies,
 }
 
@@ -45,7 +45,7 @@ pub(super) struct Stored {
     pub(super) produced: usize,
     pub(super) topic: Option<String>,
     pub(super) deleted: bool,
-    /// Nobody is answered any more.
+    /// Whether the broker has stopped responding.
     pub(super) gone: bool,
 }
 
@@ -53,7 +53,7 @@ pub(super) fn start_broker(honesty: Honesty) -> (SocketAddr, Arc<Mutex<Stored>>)
     start_broker_behind(honesty, None)
 }
 
-/// The same over TLS, if it is told how.
+/// Starts the broker, with TLS if a configuration is given.
 pub(super) fn start_broker_behind(
     honesty: Honesty,
     tls: Option<Arc<ServerConfig>>,
@@ -63,7 +63,7 @@ pub(super) fn start_broker_behind(
     let stored = Arc::new(Mutex::new(Stored::default()));
     let shared = Arc::clone(&stored);
     let arrived = Arc::new(Condvar::new());
-    // Ends with the test process: it waits in accept.
+    // The thread blocks in accept and ends with the test process.
     std::thread::spawn(move || {
         while let Ok((socket, _)) = listener.accept() {
             let (stored, arrived) = (Arc::clone(&shared), Arc::clone(&arrived));
@@ -95,7 +95,7 @@ fn serve(
         while let Some((request, length)) = frame::split(&received, FRAME_BYTES_MAX_DEFAULT).unwrap() {
             let mut stored = stored.lock().unwrap();
             if request.header.api == Api::Fetch.number() {
-                // A broker waits for records; one that never did would keep its reader from everything else.
+                // Wait for records, as a real broker does. Responding immediately would keep the reader too busy for other work.
                 stored = arrived.wait_timeout(stored, FETCH_WAIT).unwrap().0;
             }
             if stored.gone {
@@ -166,7 +166,7 @@ fn answer(request: &Frame<'_>, stored: &mut Stored, honesty: Honesty, port: u16)
                 let wanted = batches
                     .iter()
                     .skip_while(|batch| BatchHeader::parse(batch).unwrap().base_offset < part.offset);
-                // A few at a time, so that reading takes several turns.
+                // Return a few batches at a time, so that reading takes several fetches.
                 let bytes: Vec<u8> = wanted.take(3).flatten().copied().collect();
                 parts.push(FetchedPart {
                     length: u32::try_from(bytes.len()).unwrap(),

@@ -1,4 +1,4 @@
-//! The same load over TLS.
+//! Tests the generator over TLS.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ fn provider() -> CryptoProvider {
     rustls::crypto::ring::default_provider()
 }
 
-/// The server's side of TLS for `localhost`, and the certificate to be trusted.
+/// Returns the server's TLS configuration for `localhost` and the certificate to trust.
 fn localhost() -> (Arc<ServerConfig>, String) {
     let issued = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
     let key = PrivateKeyDer::try_from(issued.signing_key.serialize_der()).unwrap();
@@ -47,9 +47,9 @@ fn large_records_go_both_ways_over_tls() {
         Err(MeasureError::Target(TargetError::Tls { problem, .. })) => problem,
         other => panic!("{:?}", other.map(|_| ())),
     };
-    // The same address by another name.
+    // The same address under a different name.
     assert_eq!(problem(&at("127.0.0.1")), TlsProblem::WrongName { names: vec!["localhost".to_owned()] });
-    // As a broker does that has no TLS.
+    // Behaves like a broker without TLS.
     let plain = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let url = format!("{}?ca={}", plain.local_addr().unwrap(), trusted.display());
     let hanging_up = std::thread::spawn(move || drop(plain.accept()));

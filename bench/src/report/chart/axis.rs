@@ -1,4 +1,4 @@
-//! Where a value lies along an axis, and which values are named there.
+//! Maps values to positions along an axis, and chooses the ticks.
 
 const TICKS_MAX: usize = 7;
 const ROUND: [f64; 3] = [1.0, 2.0, 5.0];
@@ -6,7 +6,7 @@ const ROUND: [f64; 3] = [1.0, 2.0, 5.0];
 const STEPS: [&[f64]; 3] =
     [&[1.0, 1.2, 1.5, 2.0, 2.5, 3.0, 4.0, 5.0, 6.0, 8.0], &[1.0, 1.5, 2.0, 3.0, 5.0, 7.0], &ROUND];
 
-/// How distances along an axis are to be read.
+/// The scale of an axis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::report) enum Scale {
     /// Equal steps are equal differences; begins at 0.
@@ -15,7 +15,7 @@ pub(in crate::report) enum Scale {
     Logarithmic,
 }
 
-/// A scale over a range, and the values that are named.
+/// A scale over a range, with its ticks.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Axis {
     scale: Scale,
@@ -25,7 +25,7 @@ pub(super) struct Axis {
 }
 
 impl Axis {
-    /// Over all `values`, from one round number to another.
+    /// Creates an axis that covers all `values` and starts and ends at round numbers.
     pub(super) fn around(scale: Scale, values: impl Iterator<Item = f64> + Clone) -> Self {
         let highest = values.clone().fold(f64::MIN_POSITIVE, f64::max);
         match scale {
@@ -34,7 +34,7 @@ impl Axis {
         }
     }
 
-    /// Over `ticks` and nothing else.
+    /// Creates an axis with exactly the given `ticks`, covering them and `values`.
     pub(super) fn over(scale: Scale, ticks: &[f64], values: impl Iterator<Item = f64>) -> Self {
         let (low, high) = ticks
             .iter()
@@ -44,7 +44,7 @@ impl Axis {
         Self { scale, low, high, ticks: ticks.to_vec() }
     }
 
-    /// From 0 at the beginning to 1 at the end.
+    /// Returns the position of `value`, from 0 at the start of the axis to 1 at its end.
     pub(super) fn place(&self, value: f64) -> f64 {
         let along = |value: f64| match self.scale {
             Scale::Linear => value,
@@ -63,7 +63,7 @@ impl Axis {
 
     fn logarithmic(lowest: f64, highest: f64) -> Self {
         let lowest = lowest.max(highest / 1e9);
-        // The finest steps that can still be read; over a long range those of the last, thinned out.
+        // Use the finest steps that are still legible. For a long range, thin out the coarsest steps.
         let mut axes = STEPS.iter().map(|steps| Self::in_steps(steps, lowest, highest));
         let fitting = axes.find(|axis| axis.ticks.len() <= TICKS_MAX);
         fitting.unwrap_or_else(|| {
@@ -77,9 +77,9 @@ impl Axis {
         })
     }
 
-    /// From the step at or below `lowest` to the one at or above `highest`.
+    /// Creates an axis from the step at or below `lowest` to the step at or above `highest`.
     fn in_steps(digits: &'static [f64], lowest: f64, highest: f64) -> Self {
-        // One decade down there is a step for certain.
+        // Start one decade lower, which is certain to include a step.
         let below = steps_from(digits, lowest / 10.0).take_while(|&step| step <= lowest * 1.000_001).last();
         let low = below.unwrap_or(lowest);
         let mut ticks: Vec<f64> = Vec::new();
@@ -97,7 +97,7 @@ fn is_power_of_ten(value: f64) -> bool {
     (value.log10() - value.log10().round()).abs() < 1e-6
 }
 
-/// Multiples of powers of ten by `digits`, from the first that is not below `value`, which is above 0.
+/// Returns `digits` times successive powers of ten, starting with the first result not below `value`. `value` must be positive.
 fn steps_from(digits: &'static [f64], value: f64) -> impl Iterator<Item = f64> {
     let decade = value.log10().floor() as i32;
     let all = (decade..).flat_map(|decade| digits.iter().map(move |digit| digit * 10_f64.powi(decade)));

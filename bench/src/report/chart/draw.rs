@@ -1,4 +1,4 @@
-//! A chart as SVG. Colours are attributes, so that a file looks right by itself; a page's style goes before them.
+//! Renders a chart as SVG. Colours are set as attributes, so that a standalone file looks right and a page's CSS can override them.
 
 use std::fmt::Write;
 
@@ -12,11 +12,11 @@ const HEIGHT: f64 = 316.0;
 const TOP: f64 = 56.0;
 const BOTTOM: f64 = HEIGHT - 42.0;
 const EDGE: f64 = 4.0;
-/// A line of labels.
+/// Height of one line of labels.
 const LINE_HEIGHT: f64 = 14.5;
-/// Labels longer than this are cut; the whole name is in the tooltip.
+/// Longer labels are truncated; the tooltip shows the full name.
 const LABEL_CHARACTERS_MAX: usize = 22;
-/// More points than these have no tooltip each: nobody could aim at one.
+/// Maximum tooltips per series. More would be too dense to point at.
 const TOOLTIPS_MAX: usize = 100;
 
 const INK: &str = "#1c1f24";
@@ -113,7 +113,7 @@ fn write_grid(chart: &Chart, frame: &Frame, out: &mut String) -> std::fmt::Resul
     )
 }
 
-/// Whether the names of each `every`th value across stand apart.
+/// Returns whether the labels of each `every`th tick on the x axis fit without overlapping.
 fn has_room(chart: &Chart, frame: &Frame, every: usize) -> bool {
     let mut free_from = f64::NEG_INFINITY;
     frame.x.ticks.iter().step_by(every).all(|&tick| {
@@ -219,7 +219,7 @@ fn shortened(label: &str) -> String {
     format!("{}…", kept.trim_end())
 }
 
-/// About as wide as text of 12 px is in the widest of the fonts that browsers come with.
+/// Estimates the width of 12 px text in the widest default browser font.
 fn width(text: &str) -> f64 {
     let letter = |letter: char| match letter {
         'i' | 'j' | 'l' | '.' | ',' | ':' | '|' | '\'' | ' ' => 4.0,

@@ -1,6 +1,6 @@
-//! Labels that stand where their line ends, but never on one another.
+//! Positions labels near the ends of their lines without overlap.
 
-/// The places nearest to `wanted` that are at least `gap` apart and lie within `low..=high`, as long as there is room.
+/// Returns the positions nearest to `wanted` that are at least `gap` apart and, if they fit, within `low..=high`.
 pub(super) fn spread(wanted: &[f64], gap: f64, low: f64, high: f64) -> Vec<f64> {
     let mut order: Vec<usize> = (0..wanted.len()).collect();
     order.sort_by(|&one, &other| wanted[one].total_cmp(&wanted[other]));

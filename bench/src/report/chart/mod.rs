@@ -1,4 +1,4 @@
-//! One kind of chart for everything: a line a target, labelled where it ends, with a band for the spread over rounds.
+//! The line chart used throughout the report: one line per target, labelled at its end, with a band for the spread over rounds.
 
 mod axis;
 mod draw;
@@ -11,43 +11,43 @@ pub(super) use axis::Scale;
 /// A chart, ready to be drawn.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Chart {
-    /// What it is called as a file, without ending.
+    /// The file name, without extension.
     pub(super) name: String,
-    /// What it shows.
+    /// The chart's title.
     pub(super) title: String,
-    /// Across.
+    /// The horizontal axis.
     pub(super) x: Dimension,
-    /// Upwards.
+    /// The vertical axis.
     pub(super) y: Dimension,
-    /// A line each.
+    /// One series per line.
     pub(super) series: Vec<Series>,
 }
 
 /// What is measured along one axis.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Dimension {
-    /// What it is.
+    /// The axis title.
     pub(super) title: String,
-    /// What its numbers count.
+    /// The unit of the values.
     pub(super) unit: Unit,
-    /// How they are spaced.
+    /// The scale of the axis.
     pub(super) scale: Scale,
-    /// Values to name; empty: round numbers.
+    /// The values to label; if empty, round numbers are chosen.
     pub(super) ticks: Vec<f64>,
-    /// Values to reach over besides those shown, so that charts side by side have the same axis.
+    /// Extra values that the axis must cover, so that adjacent charts have the same axis.
     pub(super) reach: Vec<f64>,
 }
 
-/// One target.
+/// The line of one target.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Series {
-    /// Its name.
+    /// The target's name.
     pub(super) label: String,
-    /// Its colour.
+    /// The line's colour and style.
     pub(super) paint: Paint,
-    /// From left to right.
+    /// The points, from left to right.
     pub(super) points: Vec<Point>,
-    /// Whether each point was measured by itself, and is to be seen.
+    /// Whether each point is a separate measurement and is drawn as a dot.
     pub(super) dots: bool,
 }
 
@@ -61,14 +61,14 @@ pub(super) struct Point {
 }
 
 impl Dimension {
-    /// An axis with round numbers.
+    /// Creates an axis with ticks at round numbers.
     pub(super) fn new(title: impl Into<String>, unit: Unit, scale: Scale) -> Self {
         Self { title: title.into(), unit, scale, ticks: Vec::new(), reach: Vec::new() }
     }
 }
 
 impl Chart {
-    /// The chart as SVG that needs nothing else. Classes let a page change its colours.
+    /// Renders the chart as self-contained SVG. CSS classes let a page override its colours.
     pub(super) fn render(&self) -> String {
         draw::svg(self)
     }

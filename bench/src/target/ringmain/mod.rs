@@ -116,7 +116,7 @@ impl Ringmain {
     fn wait_for_copies(&mut self, name: &str) -> Result<(), TargetError> {
         let began = Stopwatch::start();
         while !self.nodes[0].has_copies_in_sync(name)? {
-            check_patience(began, name, "too few copies are in sync")?;
+            check_patience(began, name, "too few replicas are in sync")?;
         }
         Ok(())
     }

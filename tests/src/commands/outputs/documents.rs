@@ -1,10 +1,10 @@
-//! Documents that programs read may gain fields and never lose one.
+//! Checks that machine-readable documents only gain fields and never lose one.
 
 use serde_json::Value;
 
 use super::transcript::Exchange;
 
-/// Whether what a command says now is what it said, further fields of its documents aside.
+/// Returns whether a command's current output matches its transcript, ignoring fields added to documents.
 pub(super) fn is_kept(kept: &Exchange, said: &Exchange) -> bool {
     let are_kept = |kept: &[String], said: &[String]| {
         kept.len() == said.len() && kept.iter().zip(said).all(|(kept, said)| line_is_kept(kept, said))
@@ -19,7 +19,7 @@ fn line_is_kept(kept: &str, said: &str) -> bool {
     }
 }
 
-/// Whether `said` has all of `kept`.
+/// Returns whether the actual value contains everything in the expected one.
 fn holds(said: &Value, kept: &Value) -> bool {
     match (said, kept) {
         (Value::Object(said), Value::Object(kept)) => {
@@ -32,7 +32,7 @@ fn holds(said: &Value, kept: &Value) -> bool {
     }
 }
 
-/// The first field of the documents in `kept` that is missing where `said` has a document, too.
+/// Returns the first field of an expected document that is missing from the corresponding actual document.
 pub(super) fn lost_field(kept: &[String], said: &[String]) -> Option<String> {
     let pairs = kept.iter().zip(said).filter_map(|(kept, said)| Some((document(kept)?, document(said)?)));
     pairs.into_iter().find_map(|(kept, said)| lost_within(&kept, &said, ""))

@@ -1,8 +1,8 @@
-//! Transcripts of commands, kept in `tests/fixtures/commands/`, against what the same commands say now.
+//! Compares the current output of commands with the transcripts in `tests/fixtures/commands/`.
 //!
-//! Each file is a session of its own: an empty directory, a broker of one shard in `./data`, its address in
-//! `RINGMAIN_BROKER`, its process in `BROKER_PID`, and in `MEMORY` a directory that no disk holds. A further trial is a line `$ command` in one of them; `--write` fills in
-//! what it said. What differs from run to run is put out of the way by `steady`.
+//! Each file is a separate session with an empty directory and a one-shard broker in `./data`. `RINGMAIN_BROKER` holds the broker's
+//! address, `BROKER_PID` its process ID, and `MEMORY` an in-memory directory. To add a trial, add a line `$ command` to a file; `--write`
+//! fills in its output. `steady` normalizes values that vary between runs.
 
 mod documents;
 mod steady;
@@ -20,12 +20,12 @@ use super::place::Place;
 use super::shell;
 use crate::broker::Broker;
 
-/// What becomes of transcripts that are no longer true.
+/// What to do with outdated transcripts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Untrue {
-    /// They are told, and the run has failed.
+    /// Report them and fail the run.
     Told,
-    /// They are written anew, unless a document has lost a field.
+    /// Rewrite them, unless a JSON document has lost a field.
     Written,
 }
 
@@ -34,14 +34,14 @@ pub enum Untrue {
 pub struct OutputsReport {
     /// Commands that were run.
     pub commands: usize,
-    /// Those that said something else than their transcript, in words.
+    /// Descriptions of the commands whose output differed from their transcript.
     pub differences: Vec<String>,
 }
 
-/// Runs every transcript, or the one called `only`.
+/// Runs every transcript, or only the one named `only`.
 ///
 /// # Errors
-/// When a trial could not be made, or a document that programs read has lost a field.
+/// Fails if a trial cannot be run, or if a machine-readable document has lost a field.
 pub fn run(untrue: Untrue, only: Option<&str>) -> Result<OutputsReport, CommandsError> {
     let mut report = OutputsReport::default();
     let is_wanted =
@@ -91,7 +91,7 @@ fn transcripts() -> Result<Vec<PathBuf>, CommandsError> {
     Ok(paths)
 }
 
-/// The same commands, with what they say now.
+/// Reruns a transcript's commands and returns a transcript of their current output.
 fn rehearse(kept: &Transcript) -> Result<Transcript, CommandsError> {
     let place = Place::make()?;
     let mut serve = Command::new(place.program());

@@ -1,27 +1,27 @@
-//! Puts out of the way what differs from run to run: addresses, identifiers, times, sizes of what is in use.
+//! Normalizes output that varies between runs: addresses, identifiers, times and usage figures.
 
 use serde_json::Value;
 
-/// Fields of documents whose numbers say how much was going on; the name of everything inside them counts for nothing.
+/// Document fields that hold activity measurements. Every number inside them is zeroed, whatever its name.
 const MEASURED: &[&str] = &["counters", "memory"];
-/// Ends of names of fields that hold a time or a length of time.
+/// Name suffixes of fields that hold a timestamp or a duration.
 const TIMES: &[&str] = &["_ms", "_us"];
 /// Digits of a time in milliseconds since 1970, until the year 2286.
 const TIME_DIGITS: usize = 13;
 
-/// What to put in the place of what.
+/// Replaces variable output with placeholders.
 #[derive(Clone, Debug)]
 pub(super) struct Steady {
     names: Vec<(String, &'static str)>,
 }
 
 impl Steady {
-    /// Beside what is known by its form, these texts have those names.
+    /// Creates a normalizer that replaces each given text with its name, in addition to the values recognized by their form.
     pub(super) fn in_place_of(names: &[(String, &'static str)]) -> Self {
         Self { names: names.to_vec() }
     }
 
-    /// Lines of output, documents among them in one form.
+    /// Returns the normalized lines of `output`, with JSON documents in canonical form.
     pub(super) fn lines(&self, output: &[u8]) -> Vec<String> {
         let text = String::from_utf8_lossy(output);
         let lines = text.lines().map(|line| match serde_json::from_str::<Value>(line) {
@@ -71,7 +71,7 @@ impl Steady {
     }
 }
 
-/// The text with `to` wherever `from` stands by itself, not within a longer number or word.
+/// Replaces `from` with `to` wherever it is not part of a longer number or word.
 fn put_name(text: &str, from: &str, to: &str) -> String {
     let mut named = String::with_capacity(text.len());
     let mut copied = 0;
@@ -88,14 +88,14 @@ fn put_name(text: &str, from: &str, to: &str) -> String {
     named + &text[copied..]
 }
 
-/// What stands behind the time that a line of a log begins with.
+/// Returns the rest of a log line after its leading timestamp.
 fn behind_log_time(line: &str) -> Option<&str> {
     let (time, logged) = line.split_once(' ')?;
     let is_time = time.len() == "2026-01-31T12:00:00.000000Z".len() && time.ends_with('Z');
     (is_time && time.starts_with("20")).then_some(&line[line.len() - logged.len() - 1..])
 }
 
-/// The word itself, or what stands for its like.
+/// Returns the placeholder for `word`, or the word itself if it does not vary.
 fn word_for<'a>(word: &'a str, behind: &str) -> &'a str {
     let is_number = word.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
     if is_uuid(word) {

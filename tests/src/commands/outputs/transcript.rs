@@ -1,9 +1,9 @@
-//! The form of a transcript: `$ command`, below it `| ` what it printed, `! ` what it said on stderr, `= ` its exit code
-//! where that is not 0. Everything else is for readers and stays as it is.
+//! The transcript format: `$ command`, followed by `| ` lines for stdout, `! ` lines for stderr, and `= ` with the exit code if it is not
+//! 0. All other lines are commentary and are preserved.
 
 use core::fmt;
 
-/// A command and what became of it.
+/// A command and its result.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Exchange {
     pub(super) command: String,
@@ -18,7 +18,7 @@ enum Part {
     Exchange(Exchange),
 }
 
-/// A session: commands in their order, with words between them.
+/// A session: commands in order, with commentary between them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Transcript {
     parts: Vec<Part>,
@@ -26,7 +26,7 @@ pub(super) struct Transcript {
 
 impl Transcript {
     /// # Errors
-    /// Which line belongs to no command.
+    /// Returns an error that names a line belonging to no command.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let mut parts: Vec<Part> = Vec::new();
         for (place, line) in text.lines().enumerate() {
@@ -62,7 +62,7 @@ impl Transcript {
         })
     }
 
-    /// The same with other exchanges.
+    /// Returns a copy of the transcript with each exchange replaced.
     pub(super) fn with_each<E>(
         &self,
         mut change: impl FnMut(&Exchange) -> Result<Exchange, E>,
