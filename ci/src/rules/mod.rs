@@ -7,6 +7,7 @@ mod documents;
 mod exports;
 mod file_length;
 mod large_types;
+mod terms;
 mod tree;
 
 use std::io;
@@ -23,6 +24,7 @@ const RULES: &[Rule] = &[
     exports::RULE,
     file_length::RULE,
     large_types::RULE,
+    terms::RULE,
     documents::RULE,
 ];
 
