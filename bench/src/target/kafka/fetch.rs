@@ -1,4 +1,4 @@
-//! Batches on their way from Kafka: one long poll after another, for all partitions of a connection.
+//! Consumes from Kafka with consecutive long polls, each covering all partitions of a connection.
 
 use std::sync::Arc;
 
@@ -14,14 +14,14 @@ const WAIT_MS_MAX: i32 = 500;
 const BYTES_MIN: i32 = 1;
 const BYTES_MAX: i32 = 50 * 1024 * 1024;
 const PARTITION_BYTES_MAX: i32 = 1024 * 1024;
-/// No batch is decompressed to more than that.
+/// Maximum decompressed size of a batch.
 const DECOMPRESSED_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// One connection that consumes, with one request in flight.
+/// A consumer connection with one request in flight.
 #[derive(Debug)]
 pub(super) struct KafkaConsumer {
     topics: Arc<[String]>,
-    /// What is read next of each partition, in the order in which the broker is asked to fill its answer.
+    /// The next offset of each partition, in the order in which the broker should fill its response.
     positions: Vec<(Partition, Offset)>,
     requests: u32,
 }
@@ -61,7 +61,7 @@ impl KafkaConsumer {
         });
     }
 
-    /// Where a partition stands in `positions`: at `expected`, as brokers answer in the order in which they are asked.
+    /// Returns a partition's index in `positions`. Tries `expected` first, because brokers respond in request order.
     fn place_of(&self, topic: &str, index: i32, expected: usize) -> Option<usize> {
         let is_there = |&place: &usize| {
             self.positions.get(place).is_some_and(|(partition, _)| {
@@ -72,7 +72,7 @@ impl KafkaConsumer {
         Some(expected).filter(is_there).or_else(|| (0..self.positions.len()).find(is_there))
     }
 
-    /// Reads what an answer has of one partition, which ought to be the one that `expected` places.
+    /// Reads one partition of a response. `expected` is its likely index in `positions`.
     fn take_partition(
         &mut self,
         topic: &str,
@@ -129,14 +129,14 @@ impl Consumer for KafkaConsumer {
                 self.take_partition(topic, place, &mut fields, take)?;
             }
         }
-        // Another partition comes first next time, so that none starves when an answer is full.
+        // Rotate the partitions, so that none starves when responses are full.
         self.positions.rotate_left(1);
         self.ask(out);
         Ok(length)
     }
 }
 
-/// Hands on the values of all records from `position` on; where the next record will stand.
+/// Passes the values of all records from `position` onwards to `take`, and returns the next offset.
 fn take_batches(
     records: &[u8],
     position: Offset,
@@ -147,7 +147,7 @@ fn take_batches(
     for batch in Batches::new(records) {
         let (header, batch) = match batch {
             Ok(batch) => batch,
-            // The broker cuts its answer at a number of bytes; the rest comes next time.
+            // The broker truncates its response at a byte limit; the next fetch returns the rest.
             Err(BatchError::Truncated { .. }) if next > position => break,
             Err(error) => return Err(malformed(error)),
         };

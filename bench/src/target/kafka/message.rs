@@ -1,12 +1,12 @@
-//! Requests and answers of the Kafka protocol, field by field: integers are big-endian, what has a length begins with it.
+//! Encodes Kafka requests and decodes responses field by field. Integers are big-endian; variable-length fields are length-prefixed.
 
 use super::super::ProtocolError;
 
-/// No answer is larger: a broker that says so is not understood.
+/// A response that declares a larger size is treated as malformed.
 const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
 const CLIENT_ID: &str = "ringmain-bench";
 
-/// A request and the one version of it that is spoken here.
+/// A request type and the single version of it that the benchmark uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Api {
     pub(super) name: &'static str,
@@ -26,8 +26,8 @@ pub(super) const INIT_PRODUCER_ID: Api = Api { name: "InitProducerId", key: 22, 
 pub(super) const DESCRIBE_CONFIGS: Api = Api { name: "DescribeConfigs", key: 32, version: 3 };
 pub(super) const SASL_AUTHENTICATE: Api = Api { name: "SaslAuthenticate", key: 36, version: 1 };
 
-/// All that every target has to speak, unlike logins. But for `ApiVersions` these are the last versions before the compact encoding (KIP-482),
-/// which Kafka 2.4 and every later one has.
+/// The APIs that every target must support; SASL is optional. Except for `ApiVersions`, these are the last versions before the compact
+/// encoding (KIP-482), and Kafka 2.4 and later supports them.
 pub(super) const APIS: [Api; 9] = [
     PRODUCE,
     FETCH,
@@ -53,31 +53,31 @@ pub(super) fn encode_request(api: Api, correlation: u32, out: &mut Vec<u8>, body
     out[start..start + size_of::<i32>()].copy_from_slice(&to_length(length).to_be_bytes());
 }
 
-/// Appends a text.
+/// Appends a string.
 pub(super) fn put_string(out: &mut Vec<u8>, text: &str) {
     let length = i16::try_from(text.len()).expect("names are shorter than 32 KiB");
     out.extend(length.to_be_bytes());
     out.extend(text.as_bytes());
 }
 
-/// Appends the absence of a text.
+/// Appends a null string.
 pub(super) fn put_null_string(out: &mut Vec<u8>) {
     out.extend((-1_i16).to_be_bytes());
 }
 
-/// Appends a text in the compact encoding (KIP-482).
+/// Appends a string in the compact encoding (KIP-482).
 pub(super) fn put_compact_string(out: &mut Vec<u8>, text: &str) {
     let length = u8::try_from(text.len() + 1).ok().filter(|&length| length < 0x80);
     out.push(length.expect("only short names are written so"));
     out.extend(text.as_bytes());
 }
 
-/// Appends the number of elements that follow, or of bytes.
+/// Appends a length prefix: a number of elements or bytes.
 pub(super) fn put_length(out: &mut Vec<u8>, length: usize) {
     out.extend(to_length(length).to_be_bytes());
 }
 
-/// Appends the absence of an array.
+/// Appends a null array.
 pub(super) fn put_null_array(out: &mut Vec<u8>) {
     out.extend((-1_i32).to_be_bytes());
 }
@@ -86,19 +86,19 @@ fn to_length(length: usize) -> i32 {
     i32::try_from(length).expect("requests are smaller than 2 GiB")
 }
 
-/// An answer at the front of what was received.
+/// A response at the front of the receive buffer.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Answer<'a> {
-    /// That of the request.
+    /// The request's correlation ID.
     pub(super) correlation: u32,
-    /// What follows the header.
+    /// The fields after the header.
     pub(super) fields: Fields<'a>,
-    /// Bytes of the whole answer.
+    /// Total size of the response in bytes.
     pub(super) length: usize,
 }
 
 impl<'a> Answer<'a> {
-    /// `None` while it is not whole.
+    /// Parses the response at the front of `bytes`. Returns `None` if it is incomplete.
     pub(super) fn split(bytes: &'a [u8]) -> Result<Option<Self>, ProtocolError> {
         let Some((length, rest)) = bytes.split_first_chunk() else { return Ok(None) };
         let length = i32::from_be_bytes(*length);
@@ -113,7 +113,7 @@ impl<'a> Answer<'a> {
     }
 }
 
-/// Takes fields from the front of an answer. Every length is held against the bytes that are there.
+/// Reads the fields of a response in order. Every length is checked against the remaining bytes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Fields<'a> {
     rest: &'a [u8],
@@ -151,18 +151,18 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// Bytes with their length in front; null is empty.
+    /// Reads length-prefixed bytes; null is read as empty.
     pub(super) fn bytes(&mut self) -> Result<&'a [u8], ProtocolError> {
         let length = usize::try_from(self.i32()?).unwrap_or(0);
         self.take(length)
     }
 
-    /// How many elements follow; null is none. Nothing may be reserved for them: the number is the peer's word.
+    /// Reads an array length; null is read as 0. The value is untrusted and must not be used to preallocate.
     pub(super) fn elements(&mut self) -> Result<usize, ProtocolError> {
         Ok(usize::try_from(self.i32()?).unwrap_or(0))
     }
 
-    /// Passes the length of an array about the one thing that was asked for.
+    /// Reads the length of an array that must have exactly one element.
     pub(super) fn one_element(&mut self) -> Result<(), ProtocolError> {
         match self.elements()? {
             1 => Ok(()),
@@ -172,18 +172,18 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// A text in the compact encoding.
+    /// Reads a string in the compact encoding.
     pub(super) fn compact_string(&mut self) -> Result<&'a str, ProtocolError> {
         let length = self.compact_elements()?;
         self.text(length)
     }
 
-    /// How many elements follow, in the compact encoding; null is none.
+    /// Reads an array length in the compact encoding; null is read as 0.
     pub(super) fn compact_elements(&mut self) -> Result<usize, ProtocolError> {
         Ok((self.unsigned()? as usize).saturating_sub(1))
     }
 
-    /// Tagged fields by their number, with their bytes, handed to `take` one after another.
+    /// Reads the tagged fields and passes each tag and its bytes to `take`.
     pub(super) fn tagged(
         &mut self,
         mut take: impl FnMut(u32, Fields<'a>) -> Result<(), ProtocolError>,

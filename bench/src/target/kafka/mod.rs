@@ -1,4 +1,4 @@
-//! `kafka://`: Apache Kafka, and whatever speaks its protocol.
+//! The `kafka://` target: Apache Kafka or any broker that speaks its protocol.
 
 mod error_code;
 mod fetch;
@@ -26,37 +26,37 @@ use produce::KafkaProducer;
 use session::{Leader, Session};
 
 const PORT_DEFAULT: u16 = 9092;
-/// How long a new topic may take until each of its partitions is served, and a broker to get ready for producers.
+/// How long to wait for a new topic's partitions to be served, and for a broker to be ready for producers.
 const READY_MAX: Duration = Duration::from_secs(30);
 
 /// A Kafka cluster.
 #[derive(Debug)]
 pub(super) struct KafkaTarget {
     dialler: Dialler,
-    /// Any of its brokers. Connections last as long as a question: idle ones are closed by the broker.
+    /// The bootstrap broker. Each operation opens a new connection, because the broker closes idle ones.
     address: SocketAddr,
-    /// Those that the URL lists, and all that the cluster tells of.
+    /// The brokers listed in the URL and those reported by the cluster.
     brokers: BTreeSet<SocketAddr>,
     broker: Broker,
-    /// It syncs unless it is told otherwise.
+    /// Whether the broker is Ringmain, which syncs by default.
     is_ringmain: bool,
     acks: Acks,
     codec: Codec,
     /// Settings of the run's topics.
     settings: Vec<(String, String)>,
-    /// Names of the topics created, in that order.
+    /// Names of the created topics, in creation order.
     topics: Vec<String>,
-    /// Copies of each record that were asked for.
+    /// The requested replication factor.
     replicas_wanted: Option<u16>,
-    /// Copies of each record.
+    /// The actual replication factor.
     replicas: usize,
 }
 
 impl KafkaTarget {
-    /// Connects and greets.
+    /// Connects and performs the handshake.
     ///
     /// # Errors
-    /// The URL asks for what is not there; nobody answers; the broker is older than Kafka 2.4.
+    /// Fails if the URL has unsupported parameters, no broker is reachable, or the broker is older than Kafka 2.4.
     pub(super) fn open(mut url: TargetUrl, options: ProduceOptions) -> Result<Self, TargetError> {
         let acks = url.take("acks")?.unwrap_or(options.acks);
         let settings = options.topic_settings(&mut url);
@@ -69,7 +69,7 @@ impl KafkaTarget {
         let (address, mut session) = connect_any(&dialler, &listed)?;
         let version = session.greet()?.map(|level| format!("metadata.version {level}")).unwrap_or_default();
         let ringmain = session.ringmain_version()?;
-        // A name that cannot be looked up is none of this machine's, where processes are looked for.
+        // Unresolvable hosts are skipped: they are not local, and these addresses only serve to find local processes.
         let told = session.brokers()?;
         for (host, _) in &told {
             dialler.name(host);
@@ -94,7 +94,7 @@ impl KafkaTarget {
     }
 }
 
-/// Connects to the first of these that answers.
+/// Connects to the first reachable address.
 fn connect_any(dialler: &Dialler, addresses: &[SocketAddr]) -> Result<(SocketAddr, Session), TargetError> {
     let mut failed = None;
     for &address in addresses {
@@ -118,7 +118,7 @@ impl Target for KafkaTarget {
     fn create_topic(&mut self, name: &str, partitions: u32) -> Result<Vec<SocketAddr>, TargetError> {
         let mut session = Session::connect(&self.dialler, self.address)?;
         let created = session.create_topic(name, partitions, self.replicas_wanted, &self.settings);
-        // Unless it was refused it may be there, and has to be deleted.
+        // Unless creation was rejected, the topic may exist and must be deleted.
         if !matches!(created, Err(TargetError::Refused { .. })) {
             self.topics.push(name.to_owned());
         }
@@ -153,7 +153,7 @@ impl Target for KafkaTarget {
 
     fn connect_producer(&mut self, address: SocketAddr) -> Result<Link<dyn Producer>, TargetError> {
         let mut session = Session::connect(&self.dialler, address)?;
-        // As Kafka's own producer: idempotent unless fewer than all replicas are waited for.
+        // Like Kafka's own producer, use idempotence only with `acks=all`.
         let numbering = match self.acks {
             Acks::All => Some(Numbering::new(wait_for_producer(&mut session)?)),
             Acks::Leader => None,
@@ -173,7 +173,7 @@ impl Target for KafkaTarget {
     }
 }
 
-/// The leaders of a new topic's partitions, once there is one of each.
+/// Waits until every partition of a new topic has a leader, and returns the leaders.
 fn wait_for_leaders(session: &mut Session, topic: &str, partitions: u32) -> Result<Vec<Leader>, TargetError> {
     let began = Stopwatch::start();
     loop {
@@ -186,7 +186,7 @@ fn wait_for_leaders(session: &mut Session, topic: &str, partitions: u32) -> Resu
     }
 }
 
-/// A leader is told before it has opened its partitions; until then it refuses to serve them.
+/// Waits until the leader serves `partitions`. Metadata names a leader before it has opened them, and it rejects requests until then.
 fn wait_until_served(
     dialler: &Dialler,
     address: SocketAddr,
@@ -211,7 +211,7 @@ fn wait_for_producer(session: &mut Session) -> Result<(ProducerId, ProducerEpoch
     }
 }
 
-/// Refuses to wait any longer for `awaited`.
+/// Returns an error if the wait for `awaited` has timed out.
 fn check_patience(began: Stopwatch, awaited: &str, missing: &str) -> Result<(), TargetError> {
     if began.elapsed() < READY_MAX {
         return Ok(());
@@ -220,7 +220,7 @@ fn check_patience(began: Stopwatch, awaited: &str, missing: &str) -> Result<(), 
     Err(TargetError::Refused { request: awaited.to_owned(), message })
 }
 
-/// What an acknowledgement means with these settings of a topic.
+/// Derives what an acknowledgement guarantees from the topic's settings.
 fn judge(
     is_ringmain: bool,
     acks: Acks,

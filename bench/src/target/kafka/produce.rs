@@ -1,4 +1,4 @@
-//! Batches on their way to Kafka, and what becomes of them.
+//! Encodes Kafka produce requests and parses their responses.
 
 use std::sync::Arc;
 
@@ -11,10 +11,10 @@ use super::message::{self, PRODUCE, encode_request, put_length, put_null_string,
 
 /// How long the broker may wait for replicas.
 const TIMEOUT_MS: i32 = 30_000;
-/// Room for what a record has beside its key and value.
+/// Space reserved per record in addition to its key and value.
 const RECORD_HEAD_BYTES: usize = 24;
 
-/// One connection that produces, as an idempotent producer if it numbers its records.
+/// A producer connection. It is idempotent if `numbering` is set.
 #[derive(Debug)]
 pub(super) struct KafkaProducer {
     topics: Arc<[String]>,

@@ -1,4 +1,4 @@
-//! What is asked of a Kafka broker outside the measured load, one request at a time.
+//! Unmeasured requests to a Kafka broker, sent one at a time.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,9 +17,9 @@ use super::message::{
 
 /// How long the broker may take to create or delete a topic.
 const TIMEOUT_MS: i32 = 10_000;
-/// What `DescribeConfigs` calls a topic,
+/// The `DescribeConfigs` resource type of a topic.
 const TOPIC_RESOURCE: u8 = 2;
-/// and a broker.
+/// The `DescribeConfigs` resource type of a broker.
 const BROKER_RESOURCE: u8 = 4;
 /// A setting that only Ringmain has.
 const RINGMAIN_VERSION: &str = "ringmain.version";
@@ -33,12 +33,12 @@ pub(super) struct Session {
     requests: u32,
 }
 
-/// Who leads a partition.
+/// The leader of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Leader {
     pub(super) host: String,
     pub(super) port: u16,
-    /// Copies of the partition, the leader's included.
+    /// Number of replicas, including the leader.
     pub(super) replicas: usize,
 }
 
@@ -69,8 +69,8 @@ impl Session {
         })
     }
 
-    /// Refuses a broker that lacks a version spoken here. Its level of `metadata.version`, which rises with every release
-    /// of Kafka, is all that it tells about its own version; other products may not have it.
+    /// Checks that the broker supports the required API versions. Returns its `metadata.version` level, which rises with every Kafka
+    /// release and is the only version information available; other products may lack it.
     pub(super) fn greet(&mut self) -> Result<Option<i16>, TargetError> {
         let greeting = self.request(
             API_VERSIONS,
@@ -94,7 +94,7 @@ impl Session {
         Ok(greeting.metadata_version)
     }
 
-    /// Creates a topic. Unless the broker refuses, it may come to pass also after an error.
+    /// Creates a topic. After any error other than a rejection, the topic may still be created.
     pub(super) fn create_topic(
         &mut self,
         name: &str,
@@ -161,7 +161,7 @@ impl Session {
         })
     }
 
-    /// The leaders of all partitions of a topic, or the error that stands in their way.
+    /// Returns the leaders of all partitions of a topic, or the broker's error code.
     pub(super) fn leaders(&mut self, topic: &str) -> Result<Result<Vec<Leader>, i16>, TargetError> {
         let body = |out: &mut Vec<u8>| {
             put_length(out, 1);
@@ -171,7 +171,7 @@ impl Session {
         self.request(METADATA, body, read_leaders)
     }
 
-    /// Why the broker does not serve the first of these partitions that it does not, if there is one.
+    /// Returns the error code of the first of `partitions` that the broker does not serve, if any.
     pub(super) fn unserved(&mut self, topic: &str, partitions: &[u32]) -> Result<Option<i16>, TargetError> {
         const END: i64 = -1;
         let body = |out: &mut Vec<u8>| {
@@ -201,7 +201,7 @@ impl Session {
         })
     }
 
-    /// A new idempotent producer; `None` while the broker has no numbers for them, shortly after its start.
+    /// Requests an idempotent producer ID. Returns `None` shortly after startup, while the broker has none to assign.
     pub(super) fn init_producer(&mut self) -> Result<Option<(ProducerId, ProducerEpoch)>, TargetError> {
         let body = |out: &mut Vec<u8>| {
             put_null_string(out); // no transactions
@@ -219,14 +219,14 @@ impl Session {
         Ok(Some(identity))
     }
 
-    /// The settings in force for a topic, those of the broker included.
+    /// Returns a topic's effective settings, including those inherited from the broker.
     pub(super) fn topic_settings(&mut self, topic: &str) -> Result<BTreeMap<String, String>, TargetError> {
         let (code, message, settings) = self.settings(TOPIC_RESOURCE, topic)?;
         refuse(DESCRIBE_CONFIGS, code, message)?;
         Ok(settings)
     }
 
-    /// The version of a broker that is Ringmain and says so; `None` where it is another one.
+    /// Returns the broker's version if it identifies as Ringmain, otherwise `None`.
     pub(super) fn ringmain_version(&mut self) -> Result<Option<String>, TargetError> {
         let body = |out: &mut Vec<u8>| {
             put_length(out, 0); // no topics
@@ -235,7 +235,7 @@ impl Session {
         let nodes: Vec<i32> =
             self.request(METADATA, body, |mut fields| Ok(read_brokers(&mut fields)?.into_keys().collect()))?;
         for node in nodes {
-            // Each broker tells its own only.
+            // A broker only describes its own settings.
             let (code, _, mut settings) = self.settings(BROKER_RESOURCE, &node.to_string())?;
             if code == error_code::NONE {
                 return Ok(settings.remove(RINGMAIN_VERSION));
@@ -255,7 +255,7 @@ impl Session {
         self.request(DESCRIBE_CONFIGS, body, read_settings)
     }
 
-    /// For the client loop.
+    /// Returns the underlying socket, for the client loop.
     pub(super) fn into_socket(self) -> Socket {
         self.control.into_socket()
     }
@@ -324,7 +324,7 @@ impl Greeting {
     }
 }
 
-/// The brokers at the beginning of an answer about metadata, by their numbers.
+/// Reads the brokers at the start of a metadata response, keyed by node ID.
 fn read_brokers<'a>(fields: &mut Fields<'a>) -> Result<BTreeMap<i32, (&'a str, u16)>, ProtocolError> {
     let _throttle_ms = fields.i32()?;
     let mut brokers = BTreeMap::new();

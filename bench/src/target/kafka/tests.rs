@@ -10,8 +10,8 @@ use super::*;
 mod broker;
 
 const OPTIONS: ProduceOptions = ProduceOptions { acks: Acks::All, codec: Codec::Zstd, replicas: None };
-/// What Kafka 4.3.1 answered to four requests, and to a fetch of what they wrote to the topic `orders`: partition 0, 1, 2
-/// and 0 again, two records each, whose values count requests and records.
+/// Kafka 4.3.1's responses to four produce requests and to a fetch of their records. They wrote two records each to partitions 0, 1, 2 and
+/// 0 of the topic `orders`; the values encode the request and record numbers.
 const PRODUCED: &[u8] = include_bytes!("tests/kafka-4.3.1-produced.answers");
 const FETCHED: &[u8] = include_bytes!("tests/kafka-4.3.1-fetched.answer");
 
@@ -31,7 +31,7 @@ fn records(values: &[&str]) -> Records {
     records
 }
 
-/// Sends `out` and reads on until `parse` has made an end of it.
+/// Sends `out` and reads until `parse` reports that it is done.
 fn exchange(socket: &mut Socket, out: &[u8], mut parse: impl FnMut(&[u8]) -> bool) {
     socket.write_all(out).unwrap();
     let mut received = Vec::new();
@@ -45,7 +45,7 @@ fn exchange(socket: &mut Socket, out: &[u8], mut parse: impl FnMut(&[u8]) -> boo
 
 #[test]
 fn a_run_agrees_with_another_implementation_of_the_protocol() {
-    // Not ready once each: leaders, partitions, producer ids.
+    // The broker is not ready once each for leaders, partitions and producer IDs.
     let (address, state) = broker::start(3);
     let url = format!("kafka://{address}?flush.messages=1");
     let mut target = KafkaTarget::open(url.parse().unwrap(), OPTIONS).unwrap();
@@ -92,7 +92,7 @@ fn each_partition_of_a_cluster_is_written_to_at_its_leader() {
     assert_eq!(target.create_topic("orders", 3).unwrap(), [first, second, first]);
     let state = state.lock().unwrap();
     assert_eq!((state.replicas, state.settings["min.insync.replicas"].as_str()), (3, "2"));
-    // All of its processes stand still while others are measured.
+    // All of the cluster's processes must be suspended while other targets are measured.
     assert!(target.addresses().contains(&first) && target.addresses().contains(&second));
 }
 
@@ -122,7 +122,7 @@ fn answers_recorded_from_kafka_are_understood() {
     assert!(rest.is_empty());
 
     let asked = partitions(3);
-    // In the order in which they were asked for, and in another.
+    // Both in request order and in a different order.
     for asked in [[asked[0], asked[1], asked[2]], [asked[2], asked[0], asked[1]]] {
         let mut consumer = KafkaConsumer::new(topics(), &asked);
         let mut found = Vec::new();

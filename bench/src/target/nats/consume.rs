@@ -1,20 +1,20 @@
-//! Records on their way from JetStream: a pull consumer a stream, which is always owed some messages.
+//! Consumes from JetStream with one pull consumer per stream, which always has messages requested.
 
 use std::collections::BTreeMap;
 
 use super::super::{Consumer, Partition, ProtocolError};
 use super::message::{Delivery, Message, PONG, put_publish};
 
-/// So many bytes are on their way to a connection at most, as far as the largest message so far tells: far less than the
-/// 64 MiB at which a server gives a connection up as too slow.
+/// Maximum outstanding bytes per connection, estimated from the largest message so far. Well below the 64 MiB at which a server disconnects
+/// a slow consumer.
 const OWED_BYTES_MAX: usize = 16 * 1024 * 1024;
 const OWED_MESSAGES_MAX: usize = 8192;
-/// Taken for the largest before there is any: servers take no more unless they were told otherwise.
+/// Assumed message size until the first one arrives: the server's default maximum.
 const MESSAGE_BYTES_FIRST: usize = 1024 * 1024;
-/// What a message has beside its payload, about.
+/// Approximate overhead of a message beyond its payload.
 const MESSAGE_HEAD_BYTES: usize = 128;
 
-/// One connection that consumes.
+/// A consumer connection.
 #[derive(Debug)]
 pub(super) struct NatsConsumer {
     inbox: String,
@@ -23,13 +23,13 @@ pub(super) struct NatsConsumer {
     message_bytes_largest: Option<usize>,
 }
 
-/// What is read of one stream.
+/// The pull state of one stream.
 #[derive(Debug)]
 pub(super) struct Pull {
     partition: Partition,
-    /// Where to ask for more.
+    /// The subject for pull requests.
     next: String,
-    /// Messages that were asked for and have not come.
+    /// Messages requested but not yet received.
     owed: usize,
 }
 
@@ -38,7 +38,7 @@ impl NatsConsumer {
         Self { inbox, pulls, message_bytes_largest: None }
     }
 
-    /// Messages that each stream may owe.
+    /// Returns the maximum number of outstanding messages per stream.
     fn owed_max(&self) -> usize {
         let message_bytes = self.message_bytes_largest.unwrap_or(MESSAGE_BYTES_FIRST);
         (OWED_BYTES_MAX / message_bytes / self.pulls.len()).clamp(1, OWED_MESSAGES_MAX)
@@ -68,12 +68,12 @@ impl NatsConsumer {
 }
 
 impl Pull {
-    /// `next` is the subject at which the consumer is asked for messages.
+    /// Creates the state for a stream. `next` is the subject for its pull requests.
     pub(super) fn new(partition: Partition, next: String) -> Self {
         Self { partition, next, owed: 0 }
     }
 
-    /// Asks for as many messages as are missing to `owed`. The server keeps the request until all have been delivered.
+    /// Requests enough messages to have `owed` outstanding. The server keeps the request until all are delivered.
     fn ask(&mut self, inbox: &str, owed: usize, out: &mut Vec<u8>) {
         let request = format!("{{\"batch\":{}}}", owed - self.owed);
         put_publish(out, &self.next, &format!("{inbox}next"), request.as_bytes());

@@ -1,45 +1,45 @@
-//! The text protocol of NATS: what a client sends, and the messages that a server does.
+//! The NATS text protocol: encodes client commands and parses server messages.
 
 use std::io::Write;
 
 use super::super::{ProtocolError, line};
 
-/// Appends a message to `subject` that is answered at `reply`.
+/// Appends a message to `subject`, with `reply` as its reply subject.
 pub(super) fn put_publish(out: &mut Vec<u8>, subject: &str, reply: &str, payload: &[u8]) {
     write!(out, "PUB {subject} {reply} {}\r\n", payload.len()).expect("memory takes everything");
     out.extend_from_slice(payload);
     out.extend_from_slice(b"\r\n");
 }
 
-/// Appends a subscription, which `number` names in what it delivers.
+/// Appends a subscription, which `number` identifies in deliveries.
 pub(super) fn put_subscribe(out: &mut Vec<u8>, subject: &str, number: usize) {
     write!(out, "SUB {subject} {number}\r\n").expect("memory takes everything");
 }
 
-/// What a server sends.
+/// A message from the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Message<'a> {
-    /// About the server, in JSON.
+    /// Server information, as JSON.
     Info(&'a str),
-    /// Wants a [`PONG`].
+    /// Requires a [`PONG`] in response.
     Ping,
-    /// Answers a [`PING`].
+    /// The response to a [`PING`].
     Pong,
-    /// All is well.
+    /// Success.
     Ok,
-    /// What is not; the server may close the connection.
+    /// An error, after which the server may close the connection.
     Error(&'a str),
-    /// Something that was published.
+    /// A published message.
     Delivery(Delivery<'a>),
 }
 
-/// Something that was published.
+/// A published message delivered to a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Delivery<'a> {
     pub(super) subject: &'a str,
     /// The subscription that it is delivered for.
     pub(super) subscription: usize,
-    /// Headers with their first line, which has the status; empty without them.
+    /// The headers, including the status line; empty if there are none.
     pub(super) headers: &'a [u8],
     pub(super) payload: &'a [u8],
 }
@@ -48,7 +48,7 @@ pub(super) const PING: &[u8] = b"PING\r\n";
 pub(super) const PONG: &[u8] = b"PONG\r\n";
 
 impl<'a> Message<'a> {
-    /// Takes a message from the front of `bytes`; leaves them alone while it is not whole.
+    /// Consumes a message from the front of `bytes`. Leaves `bytes` unchanged if the message is incomplete.
     pub(super) fn take(bytes: &mut &'a [u8]) -> Result<Option<Self>, ProtocolError> {
         let Some((line, rest)) = line::split(bytes)? else { return Ok(None) };
         let (kind, text) = line.split_once(' ').unwrap_or((line, ""));
@@ -71,7 +71,7 @@ impl<'a> Message<'a> {
         Ok(Some(message))
     }
 
-    /// An error that tells a message which has no business where it arrived.
+    /// Returns the error for receiving this message unexpectedly.
     pub(super) fn unexpected(&self) -> ProtocolError {
         match self {
             Self::Error(text) => ProtocolError::new(format!("it says {text}")),
@@ -80,7 +80,8 @@ impl<'a> Message<'a> {
     }
 }
 
-/// `arguments` are a subject, a subscription, perhaps where to reply, the bytes of headers if there are any, all bytes.
+/// Parses a delivery. `arguments` are the subject, subscription, optional reply subject, header length (if there are headers) and total
+/// length.
 fn take_delivery<'a>(
     with_headers: bool,
     arguments: &'a str,
@@ -99,7 +100,7 @@ fn take_delivery<'a>(
 }
 
 impl<'a> Delivery<'a> {
-    /// The status in the first line of the headers, such as `503`, and its words.
+    /// Returns the status code, such as `503`, and its description from the first header line.
     pub(super) fn status(&self) -> Option<&'a str> {
         let (first, _) = line::split(self.headers).ok()??;
         first.strip_prefix("NATS/1.0").map(str::trim).filter(|status| !status.is_empty())

@@ -1,4 +1,4 @@
-//! `nats://`: NATS JetStream, a stream a partition: both are what keeps its order and is written by itself.
+//! The `nats://` target: NATS JetStream. Each partition maps to a stream, since both are ordered and written independently.
 
 mod consume;
 mod message;
@@ -21,7 +21,7 @@ use produce::NatsProducer;
 use session::Session;
 
 const PORT_DEFAULT: u16 = 4222;
-/// How long the server keeps a consumer that asks for nothing: longer than any run, as some begin at its end. It goes with its
+/// How long the server keeps an inactive consumer. Longer than any run, because some consumers start at the end. It is deleted with its
 /// stream.
 const CONSUMER_KEPT_NS: u64 = 48 * 3_600 * 1_000_000_000;
 
@@ -30,20 +30,20 @@ const CONSUMER_KEPT_NS: u64 = 48 * 3_600 * 1_000_000_000;
 pub(super) struct NatsTarget {
     address: SocketAddr,
     broker: Broker,
-    /// Whether the server syncs each message, as the URL says: clients cannot ask.
+    /// Whether the server syncs each message. Taken from the URL, because clients cannot query it.
     synced: bool,
-    /// Whether several records of one request are an atomic batch. Those are synced once, but also where the server syncs
-    /// nothing else: each way is the faster one of its kind of server.
+    /// Whether a multi-record request is sent as an atomic batch. A batch is synced once, even on a server that otherwise does not sync, so
+    /// each mode is the faster one for its kind of server.
     atomic: bool,
-    /// Names of the topics created and how many partitions each has, in that order.
+    /// Name and partition count of each created topic, in creation order.
     topics: Vec<(String, u32)>,
 }
 
 impl NatsTarget {
-    /// Connects and greets.
+    /// Connects and performs the handshake.
     ///
     /// # Errors
-    /// The URL or the scenario asks for what NATS does not have; nobody answers; the server runs without JetStream.
+    /// Fails if the URL or scenario requires something that NATS lacks, the server is unreachable, or JetStream is disabled.
     pub(super) fn open(mut url: TargetUrl, options: ProduceOptions) -> Result<Self, TargetError> {
         let synced = url.take("synced")?.unwrap_or(false);
         let atomic = url.take("atomic")?.unwrap_or(synced);
@@ -81,13 +81,13 @@ impl Target for NatsTarget {
             let request = format!("STREAM.CREATE.{stream}");
             let settings = json!({ "name": stream, "subjects": [stream], "storage": "file", "allow_atomic": self.atomic });
             let created = session.request(&request, &settings).and_then(|created| {
-                // A stream that was there with the same settings is no error to the server.
+                // The server reports no error if the stream already exists with the same settings.
                 let is_new = created["did_create"] == json!(true);
                 let message = "a stream of that name is there".to_owned();
                 let request = request.clone();
                 if is_new { Ok(created) } else { Err(TargetError::Refused { request, message }) }
             });
-            // Unless it was refused it may be there, and has to be deleted.
+            // Unless creation was rejected, the stream may exist and must be deleted.
             if !matches!(created, Err(TargetError::Refused { .. })) {
                 self.topics.last_mut().expect("it was just added").1 += 1;
             }
@@ -154,7 +154,7 @@ impl Target for NatsTarget {
     }
 }
 
-/// The name of the stream that a partition is, and of its one subject.
+/// Returns the name of a partition's stream, which is also its only subject.
 fn stream_name(topic: &str, index: u32) -> String {
     format!("{topic}-{index}")
 }

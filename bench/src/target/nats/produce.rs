@@ -1,5 +1,5 @@
-//! Records on their way into JetStream: a message a record, each acknowledged; or several of one request as an atomic batch
-//! (ADR-50), which is synced once and acknowledged once.
+//! Produces to JetStream: one acknowledged message per record, or a request's records as an atomic batch (ADR-50) that is synced and
+//! acknowledged once.
 
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
@@ -14,18 +14,18 @@ use super::stream_name;
 
 /// The header that has a record's key.
 const KEY_HEADER: &str = "Key";
-/// Records of an atomic batch, at most: a server takes no more unless it was told to.
+/// Maximum records per atomic batch: the server's default limit.
 const BATCH_RECORDS_MAX: usize = 1_000;
 
-/// One connection that produces.
+/// A producer connection.
 #[derive(Debug)]
 pub(super) struct NatsProducer {
     topics: Arc<[String]>,
-    /// Acknowledgements go to this and the number of the request.
+    /// Prefix of the reply subject for acknowledgements; the request number is appended.
     inbox: String,
-    /// Whether the streams take atomic batches.
+    /// Whether the streams accept atomic batches.
     atomic: bool,
-    /// Requests without an answer, by their number.
+    /// Outstanding requests, by number.
     waiting: BTreeMap<u32, Waiting>,
 }
 
@@ -40,7 +40,7 @@ impl NatsProducer {
         Self { topics, inbox, atomic, waiting: BTreeMap::new() }
     }
 
-    /// Books an acknowledgement; the answer if it was the last one of its request.
+    /// Handles an acknowledgement. Returns the response if it was the last one for its request.
     fn take_acknowledgement(&mut self, delivery: &Delivery<'_>) -> Result<Option<Answer>, ProtocolError> {
         let unasked = || ProtocolError::new(format!("a message to {} without a request", delivery.subject));
         let request = delivery.subject.strip_prefix(&self.inbox).and_then(|number| number.parse().ok());
@@ -107,7 +107,7 @@ fn put_header(headers: &mut String, name: &str, value: impl Display) {
     write!(headers, "{name}: {value}\r\n").expect("memory takes everything");
 }
 
-/// `addresses` are the subject and, where an acknowledgement is wanted, where to reply.
+/// Appends a message. `addresses` is the subject, followed by the reply subject if an acknowledgement is wanted.
 fn put_message(out: &mut Vec<u8>, addresses: &str, headers: &str, value: &[u8]) {
     const FIRST: &str = "NATS/1.0\r\n";
     const LAST: &str = "\r\n";
@@ -123,7 +123,7 @@ fn put_message(out: &mut Vec<u8>, addresses: &str, headers: &str, value: &[u8]) 
     out.extend_from_slice(b"\r\n");
 }
 
-/// Why JetStream did not store a message, as a name to count by.
+/// Returns the reason that JetStream did not store a message, as a name for counting errors.
 fn refusal(delivery: &Delivery<'_>) -> Result<Option<String>, ProtocolError> {
     #[derive(Deserialize)]
     struct Acknowledgement {

@@ -1,4 +1,4 @@
-//! What is asked of a NATS server and of JetStream outside the measured load, one request at a time.
+//! Unmeasured requests to a NATS server and JetStream, sent one at a time.
 
 use std::net::SocketAddr;
 
@@ -11,14 +11,14 @@ use super::message::{Message, PING, put_publish, put_subscribe};
 /// The one subscription of a connection.
 const INBOX: usize = 1;
 
-/// A greeted connection with no request in flight.
+/// A connection past its handshake, with no request in flight.
 #[derive(Debug)]
 pub(super) struct Session {
     control: Control,
     server: Server,
 }
 
-/// What a server says about itself.
+/// The server's `INFO` message.
 #[derive(Debug, Deserialize)]
 struct Server {
     version: String,
@@ -29,7 +29,7 @@ struct Server {
 }
 
 impl Session {
-    /// Connects, greets, and subscribes to the connection's own inbox.
+    /// Connects, performs the handshake, and subscribes to the connection's inbox.
     pub(super) fn connect(address: SocketAddr) -> Result<Self, TargetError> {
         let mut control = Control::connect(address)?;
         let server: Server = receive(&mut control, |message| match message {
@@ -48,12 +48,12 @@ impl Session {
         &self.server.version
     }
 
-    /// What is published to a subject that begins so arrives here.
+    /// Returns the subject prefix of this connection's inbox.
     pub(super) fn inbox(&self) -> String {
         format!("_INBOX.ringmain-bench.{}.", self.server.client_id)
     }
 
-    /// Asks JetStream; `subject` is what follows `$JS.API.`.
+    /// Sends a JetStream API request. `subject` is the part after `$JS.API.`.
     pub(super) fn request(&mut self, subject: &str, body: &Value) -> Result<Value, TargetError> {
         let mut request = Vec::new();
         let reply = format!("{}api", self.inbox());
@@ -73,12 +73,12 @@ impl Session {
         }
     }
 
-    /// For the client loop; the subscription to [`inbox`](Self::inbox) stays.
+    /// Returns the underlying socket, for the client loop. It stays subscribed to [`inbox`](Self::inbox).
     pub(super) fn into_socket(self) -> Socket {
         self.control.into_socket()
     }
 
-    /// The server has taken it all when it answers the ping.
+    /// Sends the handshake and a ping. The pong confirms that the server has processed everything.
     fn greet(&mut self) -> Result<(), TargetError> {
         let options = serde_json::json!({
             "verbose": false,
@@ -101,7 +101,7 @@ impl Session {
     }
 }
 
-/// Waits for the first message that `read` makes something of.
+/// Waits for the first message for which `read` returns a value.
 fn receive<T>(
     control: &mut Control,
     read: impl Fn(Message<'_>) -> Result<Option<T>, ProtocolError>,

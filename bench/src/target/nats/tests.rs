@@ -4,10 +4,10 @@ use super::super::{Acks, Answer, Answered, Records, replay};
 use super::*;
 
 const OPTIONS: ProduceOptions = ProduceOptions { acks: Acks::All, codec: Codec::None, replicas: None };
-/// What NATS 2.15.3 says first, but for fields that nobody here reads.
+/// The greeting of NATS 2.15.3, without unused fields.
 const GREETING: &str =
     "INFO {\"version\":\"2.15.3\",\"headers\":true,\"jetstream\":true,\"client_id\":36} \r\nPONG\r\n";
-/// What it delivered of two streams, and a ping.
+/// Its recorded deliveries from two streams, and a ping.
 const DELIVERED: &str = "HMSG orders-1 1 $JS.ACK.orders-1.wfDL4Us4.1.1.1.1797516714498819201.1 22 27\r\n\
     NATS/1.0\r\nKey: key\r\n\r\n1-0-v\r\nPING\r\n\
     MSG orders-0 1 $JS.ACK.orders-0.LaZfaiC3.1.2.2.1797516714494905642.2 5\r\n0-1-v\r\n";
@@ -25,7 +25,7 @@ fn consumer() -> NatsConsumer {
     NatsConsumer::new("_INBOX.".to_owned(), [pull(0), pull(1)].into())
 }
 
-/// The greeting and an answer to one request of JetStream.
+/// Returns the greeting followed by the response to one JetStream request.
 fn greeted(answer: &str) -> &'static str {
     let length = answer.len();
     format!("{GREETING}MSG _INBOX.ringmain-bench.36.api 1 {length}\r\n{answer}\r\n").leak()
@@ -62,7 +62,7 @@ fn a_consumer_waits_for_its_turn_however_late_that_is() {
     target.topics.push(("orders".to_owned(), 1));
     target.connect_consumer(address, &[partition(0)]).unwrap();
     let [_, create] = sent.join().unwrap();
-    // Two days in nanoseconds; without it a server forgets a consumer after 5 s.
+    // Two days in nanoseconds. By default, the server deletes an inactive consumer after 5 s.
     assert!(create.contains("\"inactive_threshold\":172800000000000"), "{create}");
 }
 
@@ -123,7 +123,7 @@ fn a_request_is_answered_when_all_its_messages_are() {
         producer.parse(bytes.as_bytes(), &mut out).map(|answered| (answered, out))
     };
     let stored = |request| format!("MSG _INBOX.{request} 1 29\r\n{}\r\n", r#"{"stream":"orders-1","seq":1}"#);
-    // Streams are written apart from each other, so a later request may be answered first.
+    // Streams are written independently, so a later request may complete first.
     let answer = Some(Answer { request: 8, refused: None });
     let bytes = [stored(8), stored(7), "PING\r\n".to_owned(), stored(8)].concat();
     assert_eq!(parse(&bytes).unwrap(), (Answered { length: bytes.len(), answer }, b"PONG\r\n".to_vec()));

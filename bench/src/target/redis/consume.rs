@@ -1,4 +1,4 @@
-//! Records on their way from streams: one blocking `XREAD` after another, for all streams of a connection.
+//! Consumes from Redis with consecutive blocking `XREAD` commands, each covering all streams of a connection.
 
 use std::sync::Arc;
 
@@ -6,16 +6,16 @@ use super::super::{Consumer, Partition, ProtocolError};
 use super::resp::{Element, put_bulk, put_number};
 use super::stream_name;
 
-/// Entries of one stream in one reply, at most.
+/// Maximum entries per stream in one reply.
 const ENTRIES_MAX: &[u8] = b"1000";
 
-/// One connection that consumes, with one request in flight. A reply is read entry by entry, as it comes in.
+/// A consumer connection with one request in flight. Replies are parsed entry by entry as they arrive.
 #[derive(Debug)]
 pub(super) struct RedisConsumer {
     streams: Vec<Stream>,
-    /// Streams that the reply still has, once its beginning was read.
+    /// Streams remaining in the current reply, once its header has been read.
     streams_left: Option<usize>,
-    /// Entries that it still has of the stream being read, which is this one.
+    /// Entries remaining in the current stream, whose index is `reading`.
     entries_left: usize,
     reading: usize,
 }
@@ -46,7 +46,7 @@ impl RedisConsumer {
         self.streams.iter().for_each(|stream| put_bulk(out, &stream.last_entry));
     }
 
-    /// Takes the next piece of a reply from the front of `bytes`; whether it was whole.
+    /// Consumes the next part of a reply from the front of `bytes`, and returns whether that part was complete.
     fn take_piece(
         &mut self,
         bytes: &mut &[u8],

@@ -1,4 +1,4 @@
-//! `redis://`: Redis Streams, a stream a partition.
+//! The `redis://` target: Redis Streams, with one stream per partition.
 
 mod consume;
 mod produce;
@@ -28,15 +28,15 @@ const VALUE_FIELD: &[u8] = b"v";
 pub(super) struct RedisTarget {
     address: SocketAddr,
     broker: Broker,
-    /// Names of the topics created and their partitions, in that order.
+    /// Name and partition count of each created topic, in creation order.
     topics: Vec<(String, u32)>,
 }
 
 impl RedisTarget {
-    /// Connects.
+    /// Connects to the server.
     ///
     /// # Errors
-    /// The URL or the scenario asks for what Redis does not have; nobody answers.
+    /// Fails if the URL or scenario requires something that Redis lacks, or the server is unreachable.
     pub(super) fn open(url: &TargetUrl, options: ProduceOptions) -> Result<Self, TargetError> {
         url.finish("none")?;
         options.check_one_copy("Redis")?;
@@ -56,7 +56,7 @@ impl RedisTarget {
         self.topics.iter().map(|(name, _)| name.clone()).collect()
     }
 
-    /// Asks one thing about every stream of a topic.
+    /// Runs one command with all streams of a topic as its arguments.
     fn ask_about(&self, command: &str, name: &str, partitions: u32) -> Result<Vec<String>, TargetError> {
         let streams = (0..partitions).map(|index| format!("{name}:{index}"));
         let arguments: Vec<String> = std::iter::once(command.to_owned()).chain(streams).collect();
@@ -73,7 +73,7 @@ impl Target for RedisTarget {
         &self.broker
     }
 
-    /// Streams come into being with their first entry; that there are none of that name is all there is to do.
+    /// Only checks that the streams do not exist yet: Redis creates a stream with its first entry.
     fn create_topic(&mut self, name: &str, partitions: u32) -> Result<Vec<SocketAddr>, TargetError> {
         if self.ask_about("EXISTS", name, partitions)? != ["0"] {
             let message = format!("there are keys that begin with {name}:");
@@ -115,7 +115,7 @@ fn stream_name(topics: &[String], partition: Partition) -> String {
     format!("{}:{}", topics[partition.topic as usize], partition.index)
 }
 
-/// What an acknowledgement means with these settings.
+/// Derives what an acknowledgement guarantees from the server's settings.
 fn judge(settings: &BTreeMap<&str, &str>) -> Acknowledgement {
     let setting = |key: &str| settings.get(key).copied().unwrap_or("unknown");
     let (append_only, sync) = (setting("appendonly"), setting("appendfsync"));
@@ -128,7 +128,7 @@ fn judge(settings: &BTreeMap<&str, &str>) -> Acknowledgement {
     Acknowledgement { durability, words, stated_by: StatedBy::Broker }
 }
 
-/// Sends one command on a connection of its own and waits for its reply, flat: the texts of an array, or the one that there is.
+/// Sends one command on a new connection and returns its reply, flattened into strings.
 fn ask(address: SocketAddr, arguments: &[impl AsRef<str>]) -> Result<Vec<String>, TargetError> {
     let mut command = Vec::new();
     let arguments: Vec<&[u8]> = arguments.iter().map(|argument| argument.as_ref().as_bytes()).collect();
@@ -145,7 +145,7 @@ fn ask(address: SocketAddr, arguments: &[impl AsRef<str>]) -> Result<Vec<String>
     })
 }
 
-/// `None` while it is not whole; an error of the broker within.
+/// Parses a reply. Returns `None` if it is incomplete; the inner error is one returned by the server.
 fn take_reply(rest: &mut &[u8]) -> Result<Option<Result<Vec<String>, String>>, ProtocolError> {
     let mut texts = Vec::new();
     let mut left = 1;

@@ -1,4 +1,4 @@
-//! Records on their way into streams: a request is one `XADD` a record, sent together.
+//! Produces to Redis streams. A request is one `XADD` per record, pipelined.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -7,11 +7,11 @@ use super::super::{Answer, Answered, Partition, Producer, ProtocolError, Records
 use super::resp::{Element, put_bulk, put_number};
 use super::{KEY_FIELD, VALUE_FIELD, stream_name};
 
-/// One connection that produces.
+/// A producer connection.
 #[derive(Debug)]
 pub(super) struct RedisProducer {
     topics: Arc<[String]>,
-    /// Requests without an answer, oldest first.
+    /// Outstanding requests, oldest first.
     waiting: VecDeque<Waiting>,
 }
 

@@ -19,28 +19,28 @@ pub(super) fn put_bulk(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(b"\r\n");
 }
 
-/// Appends what announces `number` arguments (`*`) or bytes (`$`).
+/// Appends the prefix for `number` arguments (`*`) or bytes (`$`).
 pub(super) fn put_number(out: &mut Vec<u8>, kind: u8, number: usize) {
     out.push(kind);
     write!(out, "{number}\r\n").expect("memory takes everything");
 }
 
-/// An element of a reply. Those of an array follow it.
+/// An element of a reply. An array's elements follow it as separate elements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Element<'a> {
     /// A word such as `OK`.
     Simple(&'a str),
-    /// What went wrong; its first word is a code.
+    /// An error message, whose first word is a code.
     Error(&'a str),
     Integer(i64),
     /// Bytes; null is empty.
     Bulk(&'a [u8]),
-    /// How many elements follow; null is none.
+    /// The number of elements that follow; null is read as 0.
     Array(usize),
 }
 
 impl<'a> Element<'a> {
-    /// Takes an element from the front of `bytes`; leaves them alone while it is not whole.
+    /// Consumes an element from the front of `bytes`. Leaves `bytes` unchanged if the element is incomplete.
     pub(super) fn take(bytes: &mut &'a [u8]) -> Result<Option<Self>, ProtocolError> {
         let Some((line, rest)) = line::split(bytes)? else { return Ok(None) };
         let not_redis = || ProtocolError::new(format!("{line:?} begins no reply, is this Redis?"));

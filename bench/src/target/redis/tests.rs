@@ -4,7 +4,7 @@ use super::super::{Acks, Answer, Answered, Records, replay};
 use super::*;
 
 const OPTIONS: ProduceOptions = ProduceOptions { acks: Acks::All, codec: Codec::None, replicas: None };
-/// What Redis 7.0.15 answered to `XREAD` of two streams, of which the first has two entries.
+/// Redis 7.0.15's reply to an `XREAD` of two streams, the first of which has two entries.
 const READ: &str = "*2\r\n\
     *2\r\n$8\r\norders:0\r\n*2\r\n\
     *2\r\n$15\r\n1797516438157-0\r\n*4\r\n$1\r\nk\r\n$3\r\nkey\r\n$1\r\nv\r\n$5\r\n0-0-v\r\n\

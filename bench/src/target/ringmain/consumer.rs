@@ -1,4 +1,4 @@
-//! Fetches, one at a time, over all partitions of a connection.
+//! Consumes with one fetch at a time, covering all partitions of a connection.
 
 use ringmain_wire::batch::{self, Batches, RecordReader};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId};
@@ -17,7 +17,7 @@ const _: () = assert!(ANSWER_BYTES_MAX < FRAME_BYTES_MAX_DEFAULT);
 
 pub(super) struct FetchConsumer {
     partitions: Vec<Partition>,
-    /// Where to go on, in the order of `partitions`.
+    /// The next fetch, whose parts hold the positions in the order of `partitions`.
     request: FetchRequest,
     correlation: u32,
 }
@@ -87,12 +87,12 @@ impl Consumer for FetchConsumer {
             payload = rest;
             for batch in Batches::new(batches) {
                 let (_, batch) = batch.map_err(damaged)?;
-                // As every client does: what it costs belongs to consuming.
+                // Verify the checksum, as every client does: it is part of the cost of consuming.
                 let header = batch::check(batch).map_err(damaged)?;
                 let mut records = RecordReader::new(batch, ANSWER_BYTES_MAX as usize * 8).map_err(damaged)?;
                 while let Some(record) = records.next() {
                     let record = record.map_err(damaged)?;
-                    // A batch is returned whole also where an offset within it was asked for.
+                    // The broker returns the whole batch even if the requested offset is inside it.
                     if record.offset >= wanted.offset {
                         take(partition, record.value.unwrap_or_default());
                     }
@@ -100,7 +100,7 @@ impl Consumer for FetchConsumer {
                 wanted.offset = header.base_offset.plus(header.last_offset_delta.cast_unsigned() + 1);
             }
         }
-        // Where not all fits into an answer, those that stand first are given first.
+        // Rotate the partitions: the broker fills a response in request order, and not all may fit.
         self.partitions.rotate_left(1);
         self.request.parts.rotate_left(1);
         self.fetch(out);

@@ -1,11 +1,11 @@
-//! What an acknowledgement means with the settings that a topic was given: `docs/configuration.md` has the same rules.
+//! Derives what an acknowledgement guarantees from a topic's settings, by the rules in `docs/configuration.md`.
 
 use crate::target::{Acknowledgement, Acks, Durability, StatedBy};
 
-/// The value of either setting that says nothing.
+/// The value of `flush.messages` or `flush.ms` that means "not set".
 const FLUSH_UNSET: u64 = i64::MAX.unsigned_abs();
 
-/// With so many copies of each record.
+/// Returns what an acknowledgement guarantees with the given replication factor and settings.
 pub(super) fn judge(acks: Acks, replicas: u16, settings: &[(String, String)]) -> Acknowledgement {
     let number = |wanted: &str| {
         let setting = settings.iter().find(|(key, _)| key == wanted);

@@ -1,4 +1,4 @@
-//! Finds the leaders of the run's partitions again when a node of the cluster is lost.
+//! Rediscovers the leaders of the run's partitions after a cluster node fails.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -11,17 +11,17 @@ use super::nodes::{Node, Owners, View};
 use crate::target::dialling::Dialler;
 use crate::target::{Leaders, Partition, Socket};
 
-/// How long a node may take for each answer: longer than it waits for the others itself.
+/// Timeout for each response; longer than a node's own timeout for its peers.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
 
-/// The nodes that a URL lists, asked on connections of their own.
+/// Queries the nodes listed in a URL, on dedicated connections.
 pub(super) struct LeaderSearch {
     dialler: Dialler,
-    /// With what each said of itself when all was well.
+    /// Each node's address and its handshake response from before the failure.
     nodes: Vec<(SocketAddr, HelloResponse)>,
-    /// Names, in the order of their creation.
+    /// Topic names, in creation order.
     topics: Vec<String>,
-    /// By topic and partition, as found last.
+    /// The most recently found leader addresses, by topic and partition.
     owners: Vec<Vec<SocketAddr>>,
 }
 
@@ -48,13 +48,13 @@ impl Leaders for LeaderSearch {
                 hello: &node.hello,
                 topic: topic.as_ref(),
             });
-            // What a node leads that does not answer has no leader yet.
+            // A partition led by an unreachable node counts as having no leader yet.
             let listed =
                 self.nodes.iter().map(|(address, hello)| View { address: *address, hello, topic: None });
             let Ok(Some(found)) = Owners::find(&heard.chain(listed).collect::<Vec<_>>()) else {
                 return false;
             };
-            // A new leader refuses records until it has heard of enough copies.
+            // A new leader rejects records until enough replicas are in sync.
             if !matches!(answering[0].has_copies_in_sync(topic), Ok(true)) {
                 return false;
             }
@@ -71,7 +71,7 @@ impl Leaders for LeaderSearch {
             *led.entry(owner).or_default() += 1;
         }
         let most = led.into_iter().max_by_key(|&(_, partitions)| partitions);
-        // One that only idles may go anywhere.
+        // An idle connection has no partitions and may go to any node.
         let address = most.map(|(owner, _)| owner).or_else(|| self.owners.first()?.first().copied())?;
         greet(&self.dialler, address).map(|node| node.session.into_socket())
     }
@@ -97,14 +97,14 @@ mod tests {
 
     use super::*;
 
-    /// A node that says of every topic that it has one partition, which `leader` leads.
+    /// Starts a node that describes every topic as having one partition, led by `leader`.
     fn node(id: u32, leader: &Arc<AtomicU32>) -> (SocketAddr, HelloResponse) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let shards = vec![ShardEndpoint { shard: ShardId(0), port: address.port() }];
         let hello = HelloResponse { node: NodeId(id), shards, ..HelloResponse::default() };
         let (greeting, leader) = (hello.clone(), Arc::clone(leader));
-        // Ends with the test process: it waits in accept.
+        // The thread blocks in accept and ends with the test process.
         std::thread::spawn(move || {
             while let Ok((socket, _)) = listener.accept() {
                 serve(socket, &greeting, &leader);
@@ -139,7 +139,7 @@ mod tests {
     #[test]
     fn a_partition_is_found_again_once_another_node_leads_it() {
         let leader = Arc::new(AtomicU32::new(1));
-        // Nobody listens there any more.
+        // The listener is dropped, so this address is unreachable.
         let lost = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let lost = (lost, HelloResponse { node: NodeId(1), ..HelloResponse::default() });
         let other = node(2, &leader);

@@ -1,4 +1,4 @@
-//! `ringmain://HOST:PORT`: the native protocol, each connection straight to the shard that leads its partitions.
+//! The `ringmain://HOST:PORT` target: the native protocol, with each connection made directly to the shard that leads its partitions.
 
 mod consumer;
 mod judge;
@@ -33,37 +33,37 @@ use nodes::{Node, Owners, View};
 use producer::ProduceRequests;
 
 const PORT_DEFAULT: u16 = 7092;
-/// What the protocol calls the way in which connections log in.
+/// The protocol's number for the authentication mechanism in use.
 const MECHANISM_NUMBER: u8 = 1;
-/// How long a new topic may take until each of its partitions has a leader, and that has others that follow.
+/// How long to wait for each partition of a new topic to have a leader and in-sync followers.
 const READY_MAX: Duration = Duration::from_secs(30);
 const PARAMETERS: &str = "acks=1|all, idempotent=true|false, topic settings such as flush.messages=1000";
 
-/// A node of Ringmain, or several of one cluster.
+/// A Ringmain node, or several nodes of one cluster.
 pub(super) struct Ringmain {
     dialler: Dialler,
-    /// Those that answered. What any node can tell is asked of the first.
+    /// The reachable nodes. Requests that any node can serve go to the first.
     nodes: Vec<Node>,
-    /// Those that were listed and did not.
+    /// Listed nodes that were unreachable.
     silent: Vec<SocketAddr>,
     broker: Broker,
     options: ProduceOptions,
     idempotent: bool,
     settings: Vec<(String, String)>,
-    /// In the order of their creation.
+    /// IDs of the created topics, in creation order.
     topics: Vec<TopicId>,
     /// Names of topics that the run created, or may have created.
     created: Vec<String>,
-    /// Copies of each record.
+    /// The actual replication factor.
     replicas: u16,
-    /// Partitions whose leaders nobody listed.
+    /// Number of partitions whose leader is not listed in the URL.
     sent_on: usize,
 }
 
 impl Ringmain {
     pub(super) fn open(mut url: TargetUrl, options: &ProduceOptions) -> Result<Self, TargetError> {
         let acks = url.take::<Acks>("acks")?.unwrap_or(options.acks);
-        // As Ringmain's own client and Kafka's.
+        // Idempotent by default with `acks=all`, like the Ringmain and Kafka clients.
         let idempotent = url.take("idempotent")?.unwrap_or(acks == Acks::All);
         let settings = options.topic_settings(&mut url);
         let dialler = Dialler::new(&mut url)?;
@@ -88,7 +88,7 @@ impl Ringmain {
         })
     }
 
-    /// Waits until each partition of a new topic has a leader; the first node has described it already.
+    /// Waits until each partition of a new topic has a leader. `created` is the first node's description of the topic.
     fn wait_for_owners(&mut self, name: &str, created: TopicDescription) -> Result<Owners, TargetError> {
         let began = Stopwatch::start();
         let mut described = vec![Some(created)];
@@ -107,12 +107,12 @@ impl Ringmain {
         }
     }
 
-    /// Whether there is somebody to ask when a node is lost.
+    /// Returns whether another node is available if one fails.
     fn is_cluster(&self) -> bool {
         self.nodes.len() > 1
     }
 
-    /// A new leader refuses records until it has heard of enough copies.
+    /// Waits for enough in-sync replicas; a new leader rejects records until then.
     fn wait_for_copies(&mut self, name: &str) -> Result<(), TargetError> {
         let began = Stopwatch::start();
         while !self.nodes[0].has_copies_in_sync(name)? {
@@ -122,9 +122,9 @@ impl Ringmain {
     }
 }
 
-/// Deletes a topic, which may be gone already.
+/// Deletes a topic. Succeeds if it no longer exists.
 fn delete_at(dialler: &Dialler, address: SocketAddr, name: &str) -> Result<(), TargetError> {
-    // On a connection of its own: the other one may still wait for an answer that came too late.
+    // Use a new connection: the existing one may still have a late response pending.
     let (mut session, _) = Session::greet(dialler, address)?;
     let request = DeleteTopicRequest { name: name.to_owned() };
     let deleted = session.request::<_, DeleteTopicResponse>(Api::DeleteTopic, &request);
@@ -135,7 +135,7 @@ fn is_refused_with<T>(answer: &Result<T, TargetError>, code: ErrorCode) -> bool 
     matches!(answer, Err(TargetError::Refused { message, .. }) if message.starts_with(code.name()))
 }
 
-/// Refuses to wait any longer for a topic.
+/// Returns an error if the wait for a topic has timed out.
 fn check_patience(began: Stopwatch, topic: &str, missing: &str) -> Result<(), TargetError> {
     if began.elapsed() < READY_MAX {
         return Ok(());
@@ -158,13 +158,13 @@ impl Target for Ringmain {
         let request = CreateTopicRequest {
             name: name.to_owned(),
             partitions,
-            // None for as many as the broker gives it by itself.
+            // 0 selects the broker's default.
             replication_factor: self.options.replicas.unwrap_or(0),
             configs,
             validate_only: false,
         };
         let topic = self.nodes[0].session.create_topic(request);
-        // Unless the request itself was refused it may be there, and has to be deleted.
+        // Unless the request itself was rejected, the topic may exist and must be deleted.
         let mut for_good = ErrorCode::ALL.iter().filter(|code| code.blame() == Blame::Caller);
         if !for_good.any(|&code| is_refused_with(&topic, code)) {
             self.created.push(name.to_owned());
@@ -187,7 +187,7 @@ impl Target for Ringmain {
     fn delete_topic(&mut self, name: &str) -> Result<(), TargetError> {
         let mut deleted = Ok(());
         if self.created.iter().any(|topic| topic == name) {
-            // Any node will do: the first may be lost by now.
+            // Try every node, because the first may have failed.
             for node in &self.nodes {
                 deleted = delete_at(&self.dialler, node.address, name);
                 if deleted.is_ok() {
@@ -198,8 +198,8 @@ impl Target for Ringmain {
         deleted
     }
 
-    /// Topics are synced before an acknowledgement unless their settings say otherwise, and the broker refuses settings
-    /// that it does not keep.
+    /// Derives the guarantee from the requested settings: topics are synced before an acknowledgement by default, and the broker rejects
+    /// settings that it does not honour.
     fn acknowledgement(&mut self) -> Result<Acknowledgement, TargetError> {
         Ok(judge(self.options.acks, self.replicas, &self.settings))
     }
@@ -241,7 +241,7 @@ impl Target for Ringmain {
 
     fn stage_counts(&mut self) -> Result<StageCounts, TargetError> {
         let (dialler, addresses) = (self.dialler.clone(), self.addresses());
-        // Connections for each question: in between they would be idle for as long as the run takes.
+        // Connect for each query, because the connections would otherwise sit idle for the whole run.
         let ask = move || {
             let mut all = StagesResponse::default();
             for &address in &addresses {
@@ -251,13 +251,13 @@ impl Target for Ringmain {
             }
             Ok(all.of_all_shards())
         };
-        // A broker that does not know them says so now and not in the middle of the run.
+        // Query once now, so that a broker without stages fails before the run starts.
         ask()?;
         Ok(Box::new(ask))
     }
 }
 
-/// A greeted connection for what is not measured.
+/// A connection, past its handshake, for unmeasured requests.
 struct Session {
     control: Control,
     correlation: u32,
@@ -303,10 +303,10 @@ impl Session {
         })?
     }
 
-    /// Creates a topic with as many replicas as asked for, be it one.
+    /// Creates a topic with exactly the requested replication factor, even if it is 1.
     fn create_topic(&mut self, request: CreateTopicRequest) -> Result<TopicDescription, TargetError> {
         match self.request(Api::CreateTopicWithReplicas, &request) {
-            // A broker from before there were clusters knows one replica, and no other number for that.
+            // A broker that predates clustering supports only one replica, and no value for "default".
             Err(TargetError::Refused { message, .. })
                 if message.starts_with(ErrorCode::UnsupportedVersion.name()) =>
             {
@@ -328,7 +328,7 @@ impl Session {
     }
 }
 
-/// The answer to an `api` request at the front of `bytes`, and how long it is.
+/// Returns the response to an `api` request at the front of `bytes`, and its length.
 fn take_answer(bytes: &[u8], api: Api) -> Result<Option<(Frame<'_>, usize)>, ProtocolError> {
     let answer = frame::split(bytes, FRAME_BYTES_MAX_DEFAULT).map_err(damaged)?;
     match &answer {
@@ -339,7 +339,7 @@ fn take_answer(bytes: &[u8], api: Api) -> Result<Option<(Frame<'_>, usize)>, Pro
     }
 }
 
-/// Why a whole request was refused, if it was.
+/// Returns the error message if the whole request was rejected.
 fn refusal(answer: &Frame<'_>) -> Option<String> {
     (answer.header.error != 0).then(|| {
         let name = error_name(answer.header.error);
@@ -350,13 +350,13 @@ fn refusal(answer: &Frame<'_>) -> Option<String> {
     })
 }
 
-/// Whether another node serves what this one refuses with `error`, or soon will.
+/// Returns whether `error` means that another node serves the request, or soon will.
 fn has_moved(error: u16) -> bool {
     let moved = [ErrorCode::NotLeader, ErrorCode::ShuttingDown, ErrorCode::StorageFailed];
     moved.iter().any(|code| code.number() == error)
 }
 
-/// The name of an error, or its number when it is of a newer broker.
+/// Returns the name of an error code, or its number if it comes from a newer broker.
 fn error_name(code: u16) -> String {
     ErrorCode::from_number(code).map_or_else(|| format!("error {code}"), |code| code.name().to_owned())
 }
@@ -373,7 +373,7 @@ mod tests {
 
     use super::*;
 
-    /// Asks a broker for a topic; what it was asked for, and with how many replicas.
+    /// Creates a topic on a test broker. Returns the API and replication factor of each request that the broker received.
     fn create(replication_factor: u16, is_first_release: bool) -> Vec<(u16, u16)> {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();

@@ -1,4 +1,4 @@
-//! The nodes of a cluster that a URL lists, and which of them the records of a partition go to.
+//! The cluster nodes listed in a URL, and the routing of partitions to them.
 
 use std::net::SocketAddr;
 
@@ -12,19 +12,19 @@ use super::Session;
 use crate::target::dialling::Dialler;
 use crate::target::{ProtocolError, TargetError, TargetUrl};
 
-/// A node that answers.
+/// A reachable node.
 pub(super) struct Node {
     pub(super) address: SocketAddr,
     pub(super) hello: HelloResponse,
-    /// For what is not measured.
+    /// The connection for unmeasured requests.
     pub(super) session: Session,
 }
 
 impl Node {
-    /// Greets all of `addresses`. Those that do not answer are left out; they are the second part.
+    /// Connects to all `addresses`. Returns the reachable nodes and the unreachable addresses.
     ///
     /// # Errors
-    /// None of them answers, or they belong to several clusters.
+    /// Fails if no node is reachable, or if the nodes belong to different clusters.
     pub(super) fn greet_all(
         dialler: &Dialler,
         url: &TargetUrl,
@@ -52,7 +52,7 @@ impl Node {
         }
     }
 
-    /// What this node knows of a topic; `None` where it has not heard of it yet.
+    /// Returns this node's description of a topic, or `None` if it does not know the topic yet.
     pub(super) fn describe(&mut self, name: &str) -> Result<Option<TopicDescription>, TargetError> {
         let request = DescribeTopicRequest { name: name.to_owned() };
         match self.session.request(Api::DescribeTopic, &request) {
@@ -65,7 +65,7 @@ impl Node {
         }
     }
 
-    /// Whether more than half of the copies of each partition keep up with its leader.
+    /// Returns whether a majority of each partition's replicas is in sync.
     pub(super) fn has_copies_in_sync(&mut self, topic: &str) -> Result<bool, TargetError> {
         let request = DescribeTopicRequest { name: topic.to_owned() };
         let topic: TopicReplicas = self.session.request(Api::DescribeReplicas, &request)?;
@@ -76,7 +76,7 @@ impl Node {
     }
 }
 
-/// A node, and what it says of a topic that it has heard of.
+/// A node and its description of a topic, if it knows the topic.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct View<'a> {
     pub(super) address: SocketAddr,
@@ -92,18 +92,18 @@ impl View<'_> {
     }
 }
 
-/// Where the records of a topic's partitions go.
+/// The addresses to which a topic's records are sent.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Owners {
     /// By partition.
     pub(super) addresses: Vec<SocketAddr>,
-    /// How many partitions are led by nodes that nobody listed: another one sends their requests on.
+    /// Number of partitions led by unlisted nodes. Another node forwards their requests.
     pub(super) sent_on: usize,
 }
 
 impl Owners {
-    /// `None` while a partition has no leader, or one that has not heard of it: only a leader knows which of its own shards has
-    /// the partition.
+    /// Determines each partition's address. Returns `None` while a partition has no leader or its leader does not know it yet: only the
+    /// leader knows which of its shards owns the partition.
     pub(super) fn find(views: &[View<'_>]) -> Result<Option<Self>, ProtocolError> {
         let Some((first, topic)) = views.iter().find_map(|view| Some((view, view.topic?))) else {
             return Ok(None);
@@ -165,7 +165,7 @@ mod tests {
     fn records_go_to_the_shard_of_the_leader_that_has_the_partition() {
         let [one, two] = [1, 2].map(hello);
         let (first, second) = (NodeId(1), NodeId(2));
-        // Each node tells its own shards, whoever leads.
+        // Each node reports its own shards, regardless of which node leads.
         let by_one = topic(&[(first, 1), (second, 0)]);
         let by_two = topic(&[(first, 0), (second, 1)]);
         assert_eq!(ports(&[(&one, Some(&by_one)), (&two, Some(&by_two))]), Some((vec![11, 21], 0)));

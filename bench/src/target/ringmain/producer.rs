@@ -12,15 +12,15 @@ use crate::target::{Answer, Answered, Partition, ProduceOptions, Producer, Proto
 
 /// How long a broker may wait for replicas.
 const TIMEOUT_MS: u32 = 30_000;
-/// What a record takes in a batch beside key and value, at most.
+/// Maximum overhead of a record in a batch, beyond its key and value.
 const RECORD_OVERHEAD_BYTES: usize = 32;
 
 pub(super) struct ProduceRequests {
     options: ProduceOptions,
     topics: Vec<TopicId>,
-    /// Of an idempotent producer.
+    /// Set for an idempotent producer.
     numbering: Option<Numbering>,
-    /// A batch that another node has to take is no refusal: it is sent there.
+    /// Whether a batch that belongs on another node is resent there instead of counted as rejected.
     follows_leaders: bool,
 }
 
@@ -73,7 +73,7 @@ impl Producer for ProduceRequests {
         if self.follows_leaders && has_moved(error) {
             return Err(ProtocolError::moved(format!("a batch was refused with {}", error_name(error))));
         }
-        // One that was sent again may have been stored long before. Where none is, that is a refusal.
+        // A resent batch may have been stored long before. Without resending, a duplicate counts as a rejection.
         let is_stored = error == 0 || self.follows_leaders && error == ErrorCode::DuplicateSequence.number();
         let refused = (!is_stored).then(|| error_name(error));
         let request = answer.header.correlation;
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
     use crate::target::Acks;
 
-    /// Why a batch was refused, if it was.
+    /// Returns the reason that the batch was rejected, if it was.
     fn answered(error: ErrorCode, follows_leaders: bool) -> Result<Option<String>, ProtocolError> {
         let options = ProduceOptions { acks: Acks::All, codec: Codec::None, replicas: None };
         let mut requests = ProduceRequests::new(options, Vec::new(), None, follows_leaders);

@@ -1,4 +1,4 @@
-//! A broker on loopback that knows its protocol from the `kafka-protocol` crate: the judge of requests and answers here.
+//! A loopback test broker built on the `kafka-protocol` crate, which serves as the reference for requests and responses.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -33,26 +33,26 @@ const TIMED_OUT: i16 = 7;
 const UNKNOWN_TOPIC: i16 = 3;
 const COORDINATOR_LOADING: i16 = 14;
 
-/// What it has been told; tests look into it.
+/// The broker's state, which tests inspect.
 #[derive(Debug, Default)]
 pub(super) struct State {
     /// The log of each partition, by topic.
     pub(super) topics: BTreeMap<String, Vec<Vec<u8>>>,
     /// Settings that topics were created with.
     pub(super) settings: BTreeMap<String, String>,
-    /// How often it says that it is not ready before it is: as brokers do after a start, and about new topics.
+    /// How many times to respond "not ready", as brokers do after startup and for new topics.
     pub(super) refusals: u32,
-    /// Says that topics take too long to create, and creates them.
+    /// Whether topic creation reports a timeout but still succeeds.
     pub(super) is_slow: bool,
     /// The port of another broker of its cluster, which leads every second partition.
     pub(super) peer: Option<u16>,
-    /// Copies that the latest topic was to have.
+    /// The replication factor requested for the latest topic.
     pub(super) replicas: i16,
     port: u16,
     acks: Option<i16>,
 }
 
-/// Starts one that serves until the test ends.
+/// Starts a broker that serves until the test ends.
 pub(super) fn start(refusals: u32) -> (SocketAddr, Arc<Mutex<State>>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
@@ -92,7 +92,7 @@ impl State {
         answer
     }
 
-    /// Whether to say that it is not ready.
+    /// Returns whether to respond "not ready".
     fn refuses(&mut self) -> bool {
         let refuses = self.refusals > 0;
         self.refusals = self.refusals.saturating_sub(1);
@@ -182,7 +182,7 @@ impl State {
         let end = Batches::new(log).last().map_or(Offset::ZERO, |last| last.unwrap().0.next_offset());
         let mut records = partition.records.as_ref().unwrap().to_vec();
         let header = batch::check(&records).unwrap();
-        // Kafka refuses a producer whose sequence leaves a gap; here it is the log's end, as there is one producer.
+        // Kafka rejects a sequence gap. With a single producer, the expected sequence is the log end offset.
         let code = if i64::from(header.base_sequence.get()) == end.get() { 0 } else { 45 };
         if code == 0 {
             batch::stamp(&mut records, end, LeaderEpoch(1));
@@ -193,7 +193,7 @@ impl State {
         ProduceResponse::default().with_responses(vec![topic.with_partition_responses(vec![answer])])
     }
 
-    /// Everything from the batch on that has the offset asked for.
+    /// Returns all batches, starting with the one that contains the requested offset.
     fn read(&mut self, request: &FetchRequest) -> FetchResponse {
         let topics = request.topics.iter().map(|topic| {
             let logs = &self.topics[topic.topic.as_str()];
