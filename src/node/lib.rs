@@ -3,6 +3,7 @@
 //! [`host::ShardHost`] takes events and returns effects. The event loop drives it in production, and the simulator in tests.
 
 mod cluster;
+mod coordinator_runtime;
 mod data;
 pub mod groups;
 pub mod host;

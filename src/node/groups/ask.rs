@@ -14,8 +14,8 @@ use ringmain_wire::peer::TransactionAnswer;
 
 use super::list::{GroupList, Reader};
 use super::post::GroupPost;
-use super::seat::Seat;
 use super::several::SeveralAnswers;
+use super::slot::Slot;
 use super::{Asker, GROUPS_BYTES_MAX, audit};
 use crate::host::ShardHost;
 use crate::host::audit::PendingChange;
@@ -52,10 +52,6 @@ pub(crate) struct Original {
 #[derive(Debug, Default)]
 pub(super) struct TopicCreation {
     pub(super) questions: Vec<(RequestNumber, u32, Request)>,
-    /// A client is looking for a coordinator, which can only be named once the topic exists.
-    pub(super) is_wanted: bool,
-    /// The controller has been asked to create the topic.
-    pub(super) is_asked: bool,
     /// The controller has responded.
     pub(super) is_decided: bool,
 }
@@ -207,10 +203,10 @@ impl ShardHost {
             self.answer_asker(asker, Answer::List(self.list_here(&list)));
             return;
         };
-        self.take_seats(now);
-        if self.groups.seats.get(&partition).is_some_and(Seat::is_loading) {
+        self.take_slots(now);
+        if self.groups.slots.open.get(&partition).is_some_and(Slot::is_loading) {
             // An empty partition finishes loading immediately.
-            self.poll_seat(now, partition, effects);
+            self.poll_slot(now, partition, effects);
         }
         let may_lack_topics = self.state.may_lack_topics();
         let topics = Judge::new(&self.state.catalog, self.access.login_desk.logins.demand);
@@ -222,19 +218,19 @@ impl ShardHost {
             self.answer_asker(asker, ask.refuse(GroupError::Loading));
             return;
         }
-        let held: usize = self.groups.seats.values().map(Seat::held_bytes).sum();
-        let Some(seat) = self.groups.seats.get_mut(&partition) else {
+        let held: usize = self.groups.slots.open.values().map(Slot::held_bytes).sum();
+        let Some(slot) = self.groups.slots.open.get_mut(&partition) else {
             self.answer_asker(asker, ask.refuse(GroupError::NotCoordinator));
             return;
         };
-        if let Err(error) = seat.serving() {
+        if let Err(error) = slot.serving() {
             if let Request::EndTransaction(marker) = &ask {
                 self.groups.note_missed(partition, marker);
             }
             self.answer_asker(asker, ask.refuse(error));
             return;
         }
-        let Some(coordinator) = seat.coordinator() else { return };
+        let Some(coordinator) = slot.coordinator() else { return };
         self.groups.tickets += 1;
         let ticket = Ticket(self.groups.tickets);
         self.groups.askers.insert(ticket, (asker, ask.wants_stable()));

@@ -314,8 +314,8 @@ impl ShardHost {
     /// Returns the next page of the groups coordinated on this shard, in name order.
     pub(super) fn list_here(&self, list: &ListGroups) -> Result<Vec<GroupSummary>, GroupError> {
         let mut next = BTreeMap::new();
-        for seat in self.groups.seats.values() {
-            let mut groups = seat.serving()?.list(&list.prefix, list.after.as_deref());
+        for slot in self.groups.slots.open.values() {
+            let mut groups = slot.serving()?.list(&list.prefix, list.after.as_deref());
             if let Some(first) = groups.next() {
                 next.insert(first.group.clone(), (first, groups));
             }

@@ -1,7 +1,7 @@
 //! Hosts group coordinators on a shard: routes requests to them, tracks their partitions and drives their background work.
 //!
 //! A client's shard finds the partition of `__consumer_offsets` that stores a group, sends a request to the shard that owns it, and
-//! responds to the client once all responses have arrived. The owner has a [`Seat`] for each such partition: it loads the partition from
+//! responds to the client once all responses have arrived. The owner has a [`Slot`] for each such partition: it loads the partition from
 //! its start, and then its coordinator serves requests.
 
 mod ask;
@@ -11,8 +11,8 @@ mod elsewhere;
 mod list;
 mod pieces;
 mod post;
-mod seat;
 mod several;
+mod slot;
 mod topic;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,14 +29,15 @@ use self::certainty::Told;
 pub(crate) use self::elsewhere::WaitingForGroup;
 use self::list::Lists;
 use self::pieces::Pieces;
-use self::seat::Seat;
-pub(crate) use self::seat::SeatId;
+use self::slot::{GroupState, Slot};
 use ringmain_coordinators::groups::member_ids::{MemberIds, SEED_STEP};
 use ringmain_coordinators::groups::{Allowance, AppendNumber, Coordinator, GroupError, Ticket, TopicChange};
 use ringmain_metadata::catalog::Change;
 use ringmain_metadata::coordinator_settings::GroupSettings;
 
 use crate::cluster::certainty::Uncertain;
+pub(crate) use crate::coordinator_runtime::SlotId as SeatId;
+use crate::coordinator_runtime::{SlotId, Slots};
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::post::Post;
@@ -73,7 +74,7 @@ enum Asker {
 pub(crate) struct Groups {
     settings: GroupSettings,
     seed: u64,
-    seats: BTreeMap<PartitionIndex, Seat>,
+    slots: Slots<GroupState>,
     /// The coordinator slots that may have work to do.
     touched: BTreeSet<PartitionIndex>,
     /// The earliest deadline of any coordinator.
@@ -87,7 +88,7 @@ pub(crate) struct Groups {
     /// Work that waits for its share of an iteration.
     pieces: Pieces,
     /// Append results that have not been passed to their coordinators yet.
-    settled: Vec<(SeatId, AppendNumber, Result<(), Reason>)>,
+    settled: Vec<(SlotId, AppendNumber, Result<(), Reason>)>,
     /// Topic changes to pass to the coordinators, each with the time of its decision unless that was just now.
     topic_changes: Vec<(TopicChange, Option<TimestampMs>)>,
     /// For each topic name: the ids of the deleted topics and the time of the last deletion. A coordinator that starts later may still find
@@ -96,11 +97,8 @@ pub(crate) struct Groups {
     /// Topics that have recently gained partitions, and when. The coordinator at that time may not have logged the start offsets of the new
     /// partitions.
     growths: Vec<(TimestampMs, TopicChange)>,
-    /// Partitions may have been created or may have changed leaders.
-    has_moved: bool,
     /// Slots whose partitions may contain a marker that will never be reported to them. They are reloaded.
     outdated: BTreeSet<PartitionIndex>,
-    seats_opened: u64,
     topic_creation: TopicCreation,
     is_closing: bool,
 }
@@ -108,7 +106,7 @@ pub(crate) struct Groups {
 impl Groups {
     /// Handles an ACL change, which may change the topics that users can see.
     fn handle_permissions(&mut self) {
-        let coordinators = self.seats.values_mut().filter_map(Seat::coordinator);
+        let coordinators = self.slots.open.values_mut().filter_map(Slot::coordinator);
         coordinators.for_each(Coordinator::handle_permissions);
     }
 
@@ -117,7 +115,7 @@ impl Groups {
         Self {
             settings: GroupSettings::default(),
             seed: seed ^ u64::from(shard.get()) << 48,
-            seats: BTreeMap::new(),
+            slots: Slots::new(),
             touched: BTreeSet::new(),
             deadline: None,
             askers: BTreeMap::new(),
@@ -130,9 +128,7 @@ impl Groups {
             topic_changes: Vec::new(),
             deletions: BTreeMap::new(),
             growths: Vec::new(),
-            has_moved: true,
             outdated: BTreeSet::new(),
-            seats_opened: 0,
             topic_creation: TopicCreation::default(),
             is_closing: false,
         }
@@ -141,7 +137,7 @@ impl Groups {
     /// Returns when the groups next have work of their own to do.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         // Work that arrived after the groups' part of an iteration must not wait for another event.
-        let has_news = self.has_moved
+        let has_news = self.slots.has_moved
             || self.topic_creation.is_decided
             || !self.has_passed_all_on()
             || self.pieces.is_any_left();
@@ -157,38 +153,38 @@ impl Groups {
 
     /// Returns the groups' memory usage.
     pub(crate) fn memory(&self) -> MemoryOwner {
-        let bytes = self.seats.values().map(Seat::held_bytes).sum();
+        let bytes = self.slots.open.values().map(Slot::held_bytes).sum();
         MemoryOwner { name: "groups", bytes, bytes_max: Some(GROUPS_BYTES_MAX) }
     }
 
     /// Returns the number of groups coordinated on this shard.
     pub(crate) fn count(&self) -> usize {
-        self.seats.values().map(Seat::groups).sum()
+        self.slots.open.values().map(Slot::groups).sum()
     }
 
     /// Records that a coordinator's append is durable or has failed.
     pub(crate) fn note_appended(
         &mut self,
-        seat: SeatId,
+        slot: SlotId,
         number: AppendNumber,
         result: Result<Appended, Reason>,
     ) {
-        self.settled.push((seat, number, result.map(drop)));
+        self.settled.push((slot, number, result.map(drop)));
     }
 
     /// Requests the creation of the offsets topic, if it does not exist yet.
     pub(crate) fn want_topic(&mut self) {
-        self.topic_creation.is_wanted = true;
+        self.slots.is_topic_wanted = true;
     }
 
     /// Returns whether the offsets topic is about to be created.
     pub(crate) fn is_topic_wanted(&self) -> bool {
-        self.topic_creation.is_wanted || self.topic_creation.is_asked
+        self.slots.is_topic_wanted || self.slots.is_creating_topic
     }
 
     /// Records that partitions have been created or have changed leaders.
     pub(crate) fn note_moved(&mut self) {
-        self.has_moved = true;
+        self.slots.has_moved = true;
     }
 
     /// Handles a marker that may be in the log without the partition's groups knowing of it. A transaction coordinator resends its markers
@@ -196,7 +192,7 @@ impl Groups {
     pub(crate) fn note_missed(&mut self, partition: PartitionIndex, marker: &Marker) {
         if marker.position().is_none() {
             self.outdated.insert(partition);
-            self.has_moved = true;
+            self.slots.has_moved = true;
         }
     }
 
@@ -236,11 +232,6 @@ impl Groups {
             let oldest = oldest.0.clone();
             self.deletions.remove(&oldest);
         }
-    }
-
-    /// Returns the slot with this id, unless it has been closed since.
-    fn seat(&mut self, id: SeatId) -> Option<&mut Seat> {
-        self.seats.get_mut(&id.partition).filter(|seat| seat.id() == id)
     }
 
     /// Returns the next seed for member ids.
@@ -309,7 +300,7 @@ impl ShardHost {
                 TopicChange::Grown { topic: topic.name.clone(), id: *id, partitions }
             }),
             Change::CreateTopic { name, .. } => {
-                self.groups.has_moved = true;
+                self.groups.slots.has_moved = true;
                 self.transactions.note_moved();
                 Some(TopicChange::Created { topic: name.clone() })
             }
@@ -333,7 +324,7 @@ impl ShardHost {
         if !self.life.is_serving() && !self.groups.is_closing {
             self.dismiss_groups(now, effects);
         }
-        self.take_seats(now);
+        self.take_slots(now);
         self.poll_offsets_topic(now, effects);
         self.answer_who_waits(now, effects);
         // During shutdown, leave no work for another iteration.
@@ -344,11 +335,11 @@ impl ShardHost {
                 self.pass_on(now);
                 let touched = core::mem::take(&mut self.groups.touched);
                 for partition in touched {
-                    self.poll_seat(now, partition, effects);
+                    self.poll_slot(now, partition, effects);
                 }
                 // Timers are not handled during shutdown, so an expired one would stay due forever.
-                let seats = self.groups.seats.values().filter(|_| !self.groups.is_closing);
-                self.groups.deadline = seats.filter_map(Seat::deadline).min();
+                let slots = self.groups.slots.open.values().filter(|_| !self.groups.is_closing);
+                self.groups.deadline = slots.filter_map(Slot::deadline).min();
             }
             let has_gone_on = self.go_on_with_answers(now, &mut left_for_answers, effects);
             if !has_gone_on && !self.work_for_groups(now, &mut left) {
@@ -361,27 +352,26 @@ impl ShardHost {
 
     /// Passes append results and topic changes to the coordinators.
     fn pass_on(&mut self, now: Now) {
-        for (seat, number, result) in core::mem::take(&mut self.groups.settled) {
-            if let Some(coordinator) = self.groups.seat(seat).and_then(Seat::coordinator) {
+        for (slot, number, result) in core::mem::take(&mut self.groups.settled) {
+            if let Some(coordinator) = self.groups.slots.get(slot).and_then(Slot::coordinator) {
                 match result {
                     // The disk is full: the batch will be stored once there is free space.
                     Err(Reason::TimedOut) => coordinator.handle_timed_out(now, number),
                     result => coordinator.handle_appended(now, number, result.map_err(refusal)),
                 }
-                self.groups.touched.insert(seat.partition);
+                self.groups.touched.insert(slot.partition);
             }
         }
         for (change, at) in core::mem::take(&mut self.groups.topic_changes) {
             self.groups.remember(now, &change, at.unwrap_or(now.wall));
-            for (&partition, seat) in &mut self.groups.seats {
-                seat.handle_topic(now, &change);
+            for (&partition, slot) in &mut self.groups.slots.open {
+                slot.handle_topic(now, &change);
                 self.groups.touched.insert(partition);
             }
         }
-        let due = |seat: &Seat| seat.deadline().is_some_and(|deadline| deadline <= now.mono);
-        let due = self.groups.seats.iter().filter(|(_, seat)| due(seat)).map(|(&partition, _)| partition);
-        let due: Vec<PartitionIndex> = due.collect();
-        self.groups.touched.extend(due);
+        let due = |slot: &Slot| slot.deadline().is_some_and(|deadline| deadline <= now.mono);
+        let due = self.groups.slots.open.values().filter(|slot| due(slot));
+        self.groups.touched.extend(due.map(|slot| slot.id.partition));
     }
 }
 

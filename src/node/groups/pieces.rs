@@ -8,7 +8,7 @@ use ringmain_shard::time::Now;
 use ringmain_wire::ids::PartitionIndex;
 
 use super::ask::GroupGather;
-use super::seat::Seat;
+use super::slot::Slot;
 use super::{Asker, audit};
 use crate::host::ShardHost;
 use crate::host::audit::PendingChange;
@@ -72,8 +72,8 @@ impl Pieces {
     }
 
     /// Queues a slot that has just been polled if it has pending work.
-    pub(super) fn note(&mut self, partition: PartitionIndex, seat: &Seat) {
-        if seat.has_work() && !self.busy.contains(&partition) {
+    pub(super) fn note(&mut self, partition: PartitionIndex, slot: &Slot) {
+        if slot.has_work() && !self.busy.contains(&partition) {
             self.busy.push_back(partition);
         }
     }
@@ -209,7 +209,7 @@ impl ShardHost {
             return false;
         }
         let Some(partition) = self.groups.pieces.busy.pop_front() else { return false };
-        if let Some(coordinator) = self.groups.seats.get_mut(&partition).and_then(Seat::coordinator) {
+        if let Some(coordinator) = self.groups.slots.open.get_mut(&partition).and_then(Slot::coordinator) {
             coordinator.work(
                 now,
                 &Judge::new(&self.state.catalog, self.access.login_desk.logins.demand),

@@ -23,10 +23,10 @@ use ringmain_wire::native::frame::{self, Api, FRAME_BYTES_MAX_DEFAULT, PROTOCOL_
 use ringmain_wire::native::groups::{CommitOffsetsRequest, GroupCaller, GroupOffset, GroupResults};
 use ringmain_wire::native::messages::HelloRequest;
 
-use super::SeatId;
-use super::seat::Seat;
+use super::slot::{GroupState, Slot};
 use crate::cluster::Cluster;
 use crate::cluster::testing::grant_lease;
+use crate::coordinator_runtime::SlotId;
 use crate::host::{ShardHost, testing};
 use crate::peer::Introduction;
 
@@ -68,8 +68,8 @@ fn what_comes_behind_the_part_of_groups_begins_another_turn() {
     };
     finish_turn(&mut host);
     // As where this node's disk is the last of a majority, which is found out after groups had their part.
-    let seat = SeatId { partition: PartitionIndex(0), number: 1 };
-    host.groups.note_appended(seat, AppendNumber(0), Err(Reason::NotLeader));
+    let slot = SlotId { partition: PartitionIndex(0), number: 1 };
+    host.groups.note_appended(slot, AppendNumber(0), Err(Reason::NotLeader));
     assert_eq!(host.groups.deadline(), Some(Mono(0)));
     finish_turn(&mut host);
     // As where two shards ask for the topic at a time: the second is told that it is there.
@@ -83,9 +83,9 @@ fn nobody_is_warned_of_a_topic_that_another_shard_was_faster_to_create() {
     let mut host = ShardHost::new(testing::config(ShardId(0), 1));
     let refusal = Refusal { reason: Reason::TopicExists, message: "it exists".to_owned() };
     let decision = Err(refusal);
-    assert_eq!(host.state.lacks_offsets_topic(&decision), Some("it exists"));
+    assert_eq!(host.groups.slots.end_topic_creation(&host.state, &decision).as_deref(), Some("it exists"));
     host.state.catalog.apply(&create(1, OFFSETS_TOPIC));
-    assert_eq!(host.state.lacks_offsets_topic(&decision), None);
+    assert_eq!(host.groups.slots.end_topic_creation(&host.state, &decision).as_deref(), None);
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn offset() -> Record {
 
 /// How many offsets the node's groups have.
 fn committed(node: &testing::TestNode) -> usize {
-    let coordinator = node.shard(0).groups.seats[&PartitionIndex(0)].serving().unwrap();
+    let coordinator = node.shard(0).groups.slots.open[&PartitionIndex(0)].serving().unwrap();
     coordinator.groups.values().map(|group| group.offsets.iter().count()).sum()
 }
 
@@ -204,7 +204,7 @@ fn partitions_that_were_added_just_before_their_coordinator_began_are_read_from_
             host
         });
         node.pass(Duration::from_secs(1));
-        let coordinator = node.shard(0).groups.seats[&PartitionIndex(0)].serving().unwrap();
+        let coordinator = node.shard(0).groups.slots.open[&PartitionIndex(0)].serving().unwrap();
         let offsets = &coordinator.groups["readers"].offsets;
         let [old, new] = [0, 1].map(|partition| {
             offsets.get("orders", PartitionIndex(partition)).map(|committed| committed.offset)
@@ -285,11 +285,13 @@ fn a_shard_that_stops_does_not_wait_for_what_is_due_to_its_groups() {
 #[test]
 fn groups_that_cannot_be_read_for_want_of_descriptors_are_read_later() {
     let mut host = ShardHost::new(testing::config(ShardId(0), 1));
-    let id = SeatId { partition: PartitionIndex(0), number: 1 };
+    let id = SlotId { partition: PartitionIndex(0), number: 1 };
+    let partition = PartitionId::new(TopicId([1; 16]), id.partition);
     let mut read = |code| {
-        host.groups.seats.insert(id.partition, Seat::new(id, LeaderEpoch(3)));
+        let slot = Slot::new(id.number, partition, LeaderEpoch(3), GroupState::default(), None);
+        host.groups.slots.open.insert(id.partition, slot);
         host.handle_groups_read(id, Err(code));
-        host.groups.seats[&id.partition].is_loading()
+        host.groups.slots.open[&id.partition].is_loading()
     };
     assert!(read(Reason::OverBudget));
     assert!(!read(Reason::PartitionDamaged));

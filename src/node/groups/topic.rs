@@ -8,13 +8,11 @@ use ringmain_metadata::coordinator_settings::OwnTimes;
 use ringmain_metadata::offsets_topic::offsets_topic;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Now;
-use ringmain_wire::ids::ShardId;
 
-use super::seat::{Seat, SeatId};
+use super::slot::{GroupState, Slot};
+use crate::coordinator_runtime::owned_partitions;
 use crate::host::ShardHost;
-use crate::host::components::ShardState;
 use crate::host::mail::Mail;
-use crate::host::peers::Asking;
 use crate::host::permissions::Judge;
 use crate::host::requests::Waiting;
 
@@ -43,42 +41,24 @@ impl Topics for Judge<'_> {
 
 impl ShardHost {
     /// Opens slots for the partitions that this shard now leads, and closes those it no longer leads.
-    pub(super) fn take_seats(&mut self, now: Now) {
-        if !core::mem::take(&mut self.groups.has_moved) {
+    pub(super) fn take_slots(&mut self, now: Now) {
+        if !core::mem::take(&mut self.groups.slots.has_moved) {
             return;
         }
-        let Some(topic) = self.state.catalog.by_name(OFFSETS_TOPIC) else {
-            // The topic does not exist yet, or this node has dropped all topics.
-            let seats = core::mem::take(&mut self.groups.seats);
-            return seats.into_values().for_each(|seat| self.give_up_seat(now, seat));
-        };
-        if self.groups.is_closing {
+        let owned = owned_partitions(&self.state, OFFSETS_TOPIC);
+        // The topic does not exist yet, or this node has dropped all topics.
+        let (is_missing, owned) = (owned.is_none(), owned.unwrap_or_default());
+        if self.groups.is_closing && !is_missing {
             return;
         }
-        for id in topic.partition_ids() {
-            if self.state.owner(id) != self.state.identity.shard {
-                continue;
-            }
-            self.adjust_first([id]);
-            let epoch = (self.state.led_elsewhere(id) == Ok(None)).then(|| self.state.leader(id).1);
-            let is_outdated = self.groups.outdated.remove(&id.index);
-            if self.groups.seats.get(&id.index).map(Seat::epoch) == epoch && !is_outdated {
-                continue;
-            }
-            if let Some(seat) = self.groups.seats.remove(&id.index) {
-                self.give_up_seat(now, seat);
-            }
-            if let Some(epoch) = epoch {
-                self.groups.seats_opened += 1;
-                let name = SeatId { partition: id.index, number: self.groups.seats_opened };
-                self.groups.seats.insert(id.index, Seat::new(name, epoch));
-                self.groups.touched.insert(id.index);
-            }
-        }
-    }
-
-    fn give_up_seat(&mut self, now: Now, seat: Seat) {
-        for (ticket, answer) in seat.give_up(now) {
+        self.adjust_first(owned.iter().copied());
+        let outdated = core::mem::take(&mut self.groups.outdated);
+        let is_stale = |slot: &Slot| is_missing || outdated.contains(&slot.id.partition);
+        let closed = self.groups.slots.reconcile(&self.state, &owned, is_stale, |id, _| {
+            self.groups.touched.insert(id.index);
+            (GroupState::default(), None)
+        });
+        for (ticket, answer) in closed.into_values().flat_map(|slot| slot.give_up(now)) {
             if let Some((asker, _)) = self.groups.askers.remove(&ticket) {
                 self.answer_asker(asker, answer);
             }
@@ -90,17 +70,10 @@ impl ShardHost {
         if self.groups.topic_creation.is_decided {
             self.end_topic_creation(now, effects);
         }
-        if self.groups.topic_creation.questions.is_empty() && !self.groups.topic_creation.is_wanted {
-            return;
-        }
-        let is_there = self.state.catalog.by_name(OFFSETS_TOPIC).is_some();
-        let topic_creation = &mut self.groups.topic_creation;
-        topic_creation.is_wanted &= !is_there;
-        if topic_creation.questions.is_empty() && !topic_creation.is_wanted || topic_creation.is_asked {
-            return;
-        }
-        if self.state.identity.shard == ShardId(0) || self.peers.has_room(ShardId(0), Asking::Request) {
-            (self.groups.topic_creation.is_asked, self.groups.topic_creation.is_wanted) = (true, false);
+        let slots = &mut self.groups.slots;
+        slots.is_topic_wanted = slots.is_topic_wanted && self.state.catalog.by_name(OFFSETS_TOPIC).is_none();
+        let is_needed = slots.is_topic_wanted || !self.groups.topic_creation.questions.is_empty();
+        if is_needed && slots.begin_topic_creation(&self.state, &self.peers) {
             let number = self.requests.insert(Waiting::OffsetsTopic);
             self.send_command(number, Command::Create(offsets_topic()), effects);
         }
@@ -108,9 +81,8 @@ impl ShardHost {
 
     /// Handles the controller's decision on creating the offsets topic.
     pub(crate) fn handle_offsets_topic(&mut self, decision: &Decision) {
-        self.groups.topic_creation.is_asked = false;
         self.groups.topic_creation.is_decided = true;
-        if let Some(reason) = self.state.lacks_offsets_topic(decision) {
+        if let Some(reason) = self.groups.slots.end_topic_creation(&self.state, decision) {
             tracing::warn!(
                 "consumer groups are unavailable, because {OFFSETS_TOPIC} cannot be created: {reason}"
             );
@@ -135,8 +107,8 @@ impl ShardHost {
     /// complete.
     pub(super) fn dismiss_groups(&mut self, now: Now, effects: &mut Effects<Mail>) {
         self.groups.is_closing = true;
-        for (&index, seat) in &mut self.groups.seats {
-            if let Some(coordinator) = seat.coordinator() {
+        for (&index, slot) in &mut self.groups.slots.open {
+            if let Some(coordinator) = slot.coordinator() {
                 coordinator.dismiss(now);
                 self.groups.touched.insert(index);
             }
@@ -145,13 +117,5 @@ impl ShardHost {
             self.handle_group_answer(number, place, request.refuse(GroupError::Unavailable));
         }
         self.give_up_group_requests(now.mono, effects);
-    }
-}
-
-impl ShardState {
-    /// Returns why the topic does not exist after this decision. It does exist if another shard or node created it concurrently.
-    pub(super) fn lacks_offsets_topic<'a>(&self, decision: &'a Decision) -> Option<&'a str> {
-        let refusal = decision.as_ref().err()?;
-        self.catalog.by_name(OFFSETS_TOPIC).is_none().then_some(refusal.message.as_str())
     }
 }

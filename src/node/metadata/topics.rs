@@ -102,7 +102,7 @@ impl ShardHost {
             Some(Waiting::Steward) => self.state.handle_steward_decided(&decision),
             Some(Waiting::ProducerIds) => self.handle_producer_ids(decision, effects),
             Some(Waiting::OffsetsTopic) => self.handle_offsets_topic(&decision),
-            Some(Waiting::TransactionsTopic) => self.handle_transactions_topic(decision),
+            Some(Waiting::TransactionsTopic) => self.handle_transactions_topic(&decision),
             other => unreachable!("a decision that nobody waits for: {other:?}"),
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! All events are queued and handled at the end of the iteration, so a response never arrives before its request has been registered.
 //!
-//! Reading order: `routing` (how a request reaches a partition's leader and its response returns), `clients` (client requests), `seat` (a
+//! Reading order: `routing` (how a request reaches a partition's leader and its response returns), `clients` (client requests), `slot` (a
 //! coordinator and its log), `topic` (creating that log), `partitions` (markers), `gate` (first batches), `refusals` (when a rejection may
 //! be sent).
 
@@ -12,7 +12,7 @@ mod gate;
 mod partitions;
 mod refusals;
 mod routing;
-mod seat;
+mod slot;
 mod topic;
 
 use core::time::Duration;
@@ -33,11 +33,12 @@ use self::gate::{GateKey, Gates};
 use self::refusals::Refusal;
 pub use self::routing::TransactionPost;
 use ringmain_coordinators::transactions::TIMEOUT_MAX_DEFAULT;
-use ringmain_coordinators::transactions::coordinator::Delivery;
+use ringmain_coordinators::transactions::coordinator::{Coordinator, Delivery};
 
-use self::seat::{Seat, SeatId};
+use self::slot::Slot;
 use self::topic::TopicCreation;
 use crate::cluster::certainty::Uncertain;
+use crate::coordinator_runtime::{SlotId, Slots};
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::post::Post;
@@ -51,7 +52,7 @@ pub(crate) enum Origin {
     /// Batches that are held at a partition's gate.
     Gate(GateKey),
     /// A coordinator of this shard, for a marker.
-    Coordinator(SeatId, Box<Delivery>),
+    Coordinator(SlotId, Box<Delivery>),
     /// Another shard of this node, with its own request number.
     Shard(ShardId, u64),
     /// A shard of another node, with its own request number.
@@ -81,9 +82,9 @@ pub struct Errand {
 #[derive(Debug)]
 pub(crate) enum InStore {
     /// The append of a coordinator's batch.
-    Append(SeatId, u64),
+    Append(SlotId, u64),
     /// The read of a segment of a coordinator's partition.
-    Read(SeatId),
+    Read(SlotId),
     /// The append of a marker.
     Marker(Origin, PartitionId, Marker),
     /// The append of a batch that came with a request.
@@ -97,8 +98,8 @@ enum Task {
     Answer(Origin, Answer),
     /// A marker is committed and has to be passed to the groups stored in its partition.
     TellGroups(Origin, PartitionIndex, Marker),
-    Appended(SeatId, u64, Option<Offset>),
-    Read(SeatId, Result<Found, Reason>),
+    Appended(SlotId, u64, Option<Offset>),
+    Read(SlotId, Result<Found, Reason>),
 }
 
 /// The transaction state of one shard.
@@ -109,11 +110,9 @@ pub(crate) struct Transactions {
     origins: BTreeMap<u64, Origin>,
     numbered: u64,
     post: Post<TransactionPost>,
-    seats: BTreeMap<PartitionIndex, Seat>,
+    slots: Slots<Coordinator>,
     /// The earliest deadline of any coordinator.
     due: Option<Mono>,
-    /// Partitions may have been created or may have changed leaders.
-    has_moved: bool,
     gates: Gates,
     refusals: Uncertain<Refusal>,
     topic: TopicCreation,
@@ -129,9 +128,8 @@ impl Transactions {
             origins: BTreeMap::new(),
             numbered: 0,
             post: Post::new(shards),
-            seats: BTreeMap::new(),
+            slots: Slots::new(),
             due: None,
-            has_moved: true,
             gates: Gates::default(),
             refusals: Uncertain::default(),
             topic: TopicCreation::default(),
@@ -142,7 +140,7 @@ impl Transactions {
 
     /// Returns when transactions next have work of their own to do.
     pub(crate) fn deadline(&self) -> Option<Mono> {
-        if self.has_moved || !self.tasks.is_empty() {
+        if self.slots.has_moved || !self.tasks.is_empty() {
             Some(Mono(0))
         } else {
             self.due.into_iter().chain(self.refusals.deadline()).min()
@@ -156,13 +154,14 @@ impl Transactions {
 
     /// Returns the memory used by the coordinators and by the batches that wait for one.
     pub(crate) fn memory(&self) -> MemoryOwner {
-        let bytes = self.seats.values().map(Seat::bytes).sum::<usize>() + self.gates.bytes();
+        let bytes =
+            self.slots.open.values().map(|slot| slot.state.bytes()).sum::<usize>() + self.gates.bytes();
         MemoryOwner { name: "transactions", bytes, bytes_max: None }
     }
 
     /// Records that partitions have been created or have changed leaders.
     pub(crate) fn note_moved(&mut self) {
-        self.has_moved = true;
+        self.slots.has_moved = true;
     }
 
     /// Queues a response for `origin`.
@@ -180,17 +179,11 @@ impl Transactions {
         self.tasks.push_back(Task::Ask(origin, Errand { partition, reach, question, batch: Bytes::new() }));
     }
 
-    /// Returns a number that is unique on this shard.
-    fn next_number(&mut self) -> u64 {
-        self.numbered += 1;
-        self.numbered
-    }
-
     /// Registers a waiting requester and returns its number.
     fn wait(&mut self, origin: Origin) -> u64 {
-        let number = self.next_number();
-        self.origins.insert(number, origin);
-        number
+        self.numbered += 1;
+        self.origins.insert(self.numbered, origin);
+        self.numbered
     }
 }
 
@@ -198,23 +191,23 @@ impl ShardHost {
     /// Handles all queued transaction events. The resulting appends are written with this iteration's commit group.
     pub(crate) fn poll_transactions(&mut self, now: Now, effects: &mut Effects<Mail>) {
         if !self.life.is_serving() && !core::mem::replace(&mut self.transactions.is_closing, true) {
-            self.transactions.has_moved = true;
+            self.transactions.slots.has_moved = true;
             self.give_up_transaction_requests(now.mono, effects);
         }
         self.poll_transaction_refusals(now.mono, effects);
         if self.transactions.deadline().is_some_and(|due| due <= now.mono) {
-            self.take_transaction_seats();
+            self.take_transaction_slots();
             self.do_transaction_tasks(now, effects);
-            self.poll_transaction_seats(now, effects);
+            self.poll_transaction_slots(now, effects);
             // Responses and markers are sent in this iteration; coordinators handle the consequences in the next.
             self.do_transaction_tasks(now, effects);
-            self.transactions.due = self.transactions.seats.values().filter_map(Seat::deadline).min();
+            self.transactions.due = self.transactions.slots.open.values().filter_map(Slot::deadline).min();
         }
         self.poll_transactions_topic(now.mono, effects);
         self.poll_transaction_post(effects);
     }
 
-    fn do_transaction_tasks(&mut self, now: Now, effects: &mut Effects<Mail>) {
+    fn do_transaction_tasks(&mut self, mut now: Now, effects: &mut Effects<Mail>) {
         while let Some(task) = self.transactions.tasks.pop_front() {
             match task {
                 Task::Ask(origin, errand) => self.route_errand(now, origin, errand, effects),
@@ -224,13 +217,15 @@ impl ShardHost {
                     self.tell_groups_of_marker(now, number, partition, &marker, effects);
                 }
                 Task::Appended(id, number, offset) => {
-                    if let Some(coordinator) = self.transactions.seat(id).and_then(Seat::coordinator) {
+                    if let Some(coordinator) = self.transactions.slots.get(id).and_then(Slot::coordinator) {
                         coordinator.handle_appended(now, number, offset);
                     }
                 }
                 Task::Read(id, found) => {
-                    if let Some(seat) = self.transactions.seat(id) {
-                        seat.handle_read(now, found);
+                    if let Some(slot) = self.transactions.slots.get(id) {
+                        slot.handle_read(found);
+                        slot.resume = Some(now.mono);
+                        slot.apply(&mut now);
                     }
                 }
             }

@@ -13,7 +13,7 @@ use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
 use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionQuestion as Question};
 
-use super::{InStore, Origin, Reach, SeatId, Sender, Task};
+use super::{InStore, Origin, Reach, Sender, SlotId, Task};
 use crate::data::{Acks, Order, PartError};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
@@ -26,9 +26,9 @@ const METADATA_COMES_WITHIN: Duration = Duration::from_secs(60);
 
 impl ShardHost {
     /// Sends a coordinator's marker, unless its partition has been deleted.
-    pub(super) fn deliver_marker(&mut self, now: Mono, seat: SeatId, delivery: Delivery) {
+    pub(super) fn deliver_marker(&mut self, now: Mono, slot: SlotId, delivery: Delivery) {
         let Delivery { partition, marker, since, .. } = delivery;
-        let origin = Origin::Coordinator(seat, Box::new(delivery));
+        let origin = Origin::Coordinator(slot, Box::new(delivery));
         if self.state.catalog.topic_of(partition).is_some() {
             return self.transactions.ask(origin, partition, Reach::Cluster, Question::Mark(marker));
         }
@@ -89,9 +89,9 @@ impl ShardHost {
     ) {
         let Some(Waiting::ForTransaction(waiting)) = self.requests.remove(number) else { return };
         match (waiting, result) {
-            (InStore::Append(seat, append), result) => {
+            (InStore::Append(slot, append), result) => {
                 let offset = result.ok().map(|appended| appended.base_offset);
-                self.transactions.tasks.push_back(Task::Appended(seat, append, offset));
+                self.transactions.tasks.push_back(Task::Appended(slot, append, offset));
             }
             (InStore::Marker(origin, partition, marker), Ok(_)) => {
                 self.handle_marked(origin, partition, marker);
@@ -116,8 +116,8 @@ impl ShardHost {
         number: RequestNumber,
         found: Result<Found, Reason>,
     ) {
-        if let Some(Waiting::ForTransaction(InStore::Read(seat))) = self.requests.remove(number) {
-            self.transactions.tasks.push_back(Task::Read(seat, found));
+        if let Some(Waiting::ForTransaction(InStore::Read(slot))) = self.requests.remove(number) {
+            self.transactions.tasks.push_back(Task::Read(slot, found));
         }
     }
 }

@@ -13,7 +13,7 @@ use ringmain_wire::peer::{
     TransactionAnswered, TransactionQuestion as Question, TransactionWish as Wish,
 };
 
-use super::{Errand, Origin, Reach, Seat, Task};
+use super::{Errand, Origin, Reach, Slot, Task};
 use crate::cluster::remote::RemoteRequest;
 use crate::host::ShardHost;
 use crate::host::mail::Mail;
@@ -53,11 +53,11 @@ impl ShardHost {
         match (self.state.led_elsewhere(partition), errand.reach) {
             (Ok(None), _) => match errand.question {
                 Question::About(id, wish) => {
-                    self.ask_transaction_seat(now, origin, partition, (&id, wish), effects);
+                    self.ask_transaction_slot(now, origin, partition, (&id, wish), effects);
                 }
                 Question::List { only_open } => {
                     let listed =
-                        self.serving_seat(now, partition, effects).map(|it| it.list(now.wall, only_open));
+                        self.serving_slot(now, partition, effects).map(|it| it.list(now.wall, only_open));
                     self.transactions.answer(origin, listed.map_or_else(Answer::from, Answer::Described));
                 }
                 Question::Mark(marker) => self.write_marker(now, origin, partition, marker),
@@ -107,7 +107,7 @@ impl ShardHost {
             Origin::Client(number, place) => self.handle_client_answered(now, number, place, answer, effects),
             Origin::Gate(key) => self.open_gate(now, key, &answer, effects),
             Origin::Coordinator(id, delivery) => {
-                if let Some(coordinator) = self.transactions.seat(id).and_then(Seat::coordinator) {
+                if let Some(coordinator) = self.transactions.slots.get(id).and_then(Slot::coordinator) {
                     coordinator.handle_delivered(now.mono, *delivery, answer == Answer::Marked);
                 }
             }

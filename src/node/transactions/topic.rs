@@ -7,7 +7,6 @@ use ringmain_metadata::controller::{Command, CreateTopic, Decision};
 use ringmain_metadata::level::Level;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Mono;
-use ringmain_wire::ids::ShardId;
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
 use ringmain_wire::peer::TransactionAnswer as Answer;
@@ -15,7 +14,6 @@ use ringmain_wire::peer::TransactionAnswer as Answer;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
-use crate::host::peers::Asking;
 use crate::host::requests::Waiting;
 
 /// The number of partitions, as in Kafka.
@@ -25,12 +23,9 @@ const SEGMENT_BYTES: u64 = 16 << 20;
 /// The minimum interval between log lines that explain why the topic cannot be created.
 const TOLD_EVERY: Duration = Duration::from_secs(60);
 
-/// The progress of creating the topic.
+/// The rate-limited warning that the topic cannot be created.
 #[derive(Debug, Default)]
 pub(super) struct TopicCreation {
-    is_wanted: bool,
-    /// The controller has not responded yet.
-    is_asked: bool,
     /// The reason for the last rejection, until it is logged, and the earliest time to log another.
     untold: Option<String>,
     silent_until: Mono,
@@ -40,7 +35,7 @@ impl ShardHost {
     /// Requests the creation of the missing topic for a producer. Returns the response that the producer gets meanwhile.
     pub(crate) fn want_transactions_topic(&mut self) -> Answer {
         if self.state.has_transactions() {
-            self.transactions.topic.is_wanted = true;
+            self.transactions.slots.is_topic_wanted = true;
             return Code::Loading.into();
         }
         let problem = Level::TRANSACTIONS_TOO_EARLY.to_owned();
@@ -50,30 +45,24 @@ impl ShardHost {
 
     /// Requests the creation of the topic from the controller if it is needed.
     pub(super) fn poll_transactions_topic(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        let creation = &mut self.transactions.topic;
-        if let Some(problem) = creation.untold.take().filter(|_| creation.silent_until <= now) {
-            creation.silent_until = now + TOLD_EVERY;
+        let (topic, slots) = (&mut self.transactions.topic, &mut self.transactions.slots);
+        if let Some(problem) = topic.untold.take().filter(|_| topic.silent_until <= now) {
+            topic.silent_until = now + TOLD_EVERY;
             tracing::warn!(
                 "transactions are unavailable, because {TRANSACTIONS_TOPIC} cannot be created: {problem}"
             );
         }
         // If the request is dropped here, the producer retries.
-        if !core::mem::take(&mut creation.is_wanted) || creation.is_asked || self.transactions.is_closing {
-            return;
-        }
-        if self.state.identity.shard == ShardId(0) || self.peers.has_room(ShardId(0), Asking::Request) {
-            creation.is_asked = true;
+        let is_wanted = core::mem::take(&mut slots.is_topic_wanted) && !self.transactions.is_closing;
+        if is_wanted && slots.begin_topic_creation(&self.state, &self.peers) {
             let number = self.requests.insert(Waiting::TransactionsTopic);
             self.send_command(number, Command::Create(transactions_topic()), effects);
         }
     }
 
     /// Handles the controller's decision on creating the topic.
-    pub(crate) fn handle_transactions_topic(&mut self, decision: Decision) {
-        self.transactions.topic.is_asked = false;
-        // Another shard or node may have created the topic concurrently.
-        let is_missing = self.state.catalog.by_name(TRANSACTIONS_TOPIC).is_none();
-        self.transactions.topic.untold = decision.err().filter(|_| is_missing).map(|refusal| refusal.message);
+    pub(crate) fn handle_transactions_topic(&mut self, decision: &Decision) {
+        self.transactions.topic.untold = self.transactions.slots.end_topic_creation(&self.state, decision);
     }
 }
 
