@@ -257,8 +257,8 @@ fn is_loopback(host: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::host::kafka_settings::KafkaSettings;
     use crate::host::testing::{config, connect_with_other};
-    use crate::kafka::KafkaSettings;
     use crate::peer::{Introduction, PeerAddress};
 
     /// Node 1, which sends Kafka clients to 127.0.0.1:7311, connected to node 2, which is found at `host`.

@@ -15,13 +15,13 @@ use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::PartitionId;
 
-use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::requester::Requester;
+use crate::host::views::Authorizer;
 
-impl ShardHost {
+impl Authorizer<'_> {
     /// Whether this node cannot make authorization decisions.
-    pub(crate) fn is_fenced(&self) -> bool {
+    pub(crate) fn is_fenced(self) -> bool {
         let Some(cluster) = self.state.cluster.as_ref().filter(|_| !self.state.has_lease()) else {
             return false;
         };
@@ -30,7 +30,7 @@ impl ShardHost {
     }
 
     /// Returns why a client is not served now, if so. The gateway's own requests, for metrics and probes, need no permission.
-    pub(crate) fn refuse_while_fenced(&self, from: &Requester) -> Option<Refusal> {
+    pub(crate) fn refuse_while_fenced(self, from: &Requester) -> Option<Refusal> {
         if from.is_node_itself || !self.is_fenced() {
             return None;
         }
@@ -43,7 +43,7 @@ impl ShardHost {
     }
 
     /// Whether a client is refused all records, because their topic may be deleted or the client may have lost its rights.
-    pub(crate) fn withholds_records(&self, from: &Requester) -> bool {
+    pub(crate) fn withholds_records(self, from: &Requester) -> bool {
         let Some(cluster) = self.state.cluster.as_ref().filter(|_| !self.state.has_lease()) else {
             return false;
         };

@@ -8,7 +8,6 @@ use ringmain_metadata::catalog::Topic;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::PartitionId;
 
-use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::requester::Requester;
 
@@ -32,20 +31,18 @@ impl Knowledge {
     }
 }
 
-impl ShardHost {
+impl ShardState {
     /// Looks up a topic by name. Returns `None` while the name may refer to a different topic elsewhere; the client is then told to retry.
     pub(crate) fn topic_named(&self, name: &str) -> Option<&Topic> {
-        self.state.catalog.by_name(name).filter(|_| !self.state.knowledge().is_stale())
+        self.catalog.by_name(name).filter(|_| !self.knowledge().is_stale())
     }
 
     /// [`topic_named`](Self::topic_named) for a native client. The gateway's own requests use the local metadata regardless, so that
     /// metrics keep working.
     pub(crate) fn topic_named_for(&self, from: &Requester, name: &str) -> Option<&Topic> {
-        if from.is_node_itself { self.state.catalog.by_name(name) } else { self.topic_named(name) }
+        if from.is_node_itself { self.catalog.by_name(name) } else { self.topic_named(name) }
     }
-}
 
-impl ShardState {
     /// Returns how far the local topic metadata can be trusted.
     pub(crate) fn knowledge(&self) -> Knowledge {
         let Some(cluster) = &self.cluster else { return Knowledge::Recent };

@@ -4,7 +4,7 @@
 use ringmain_shard::reason::Reason;
 use ringmain_wire::native::errors::ErrorCode;
 
-use crate::native::code_of;
+use crate::host::error_codes::code_of;
 
 /// Reasons without a native error code. Nodes that do not know them never send the requests that cause them.
 const OWN: [(Reason, u16); 3] =

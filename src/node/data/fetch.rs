@@ -21,8 +21,9 @@ use super::fetch_post::FetchPost;
 use super::gathering::{Tallied, Tally, Telling};
 use super::list_offsets::check_epoch;
 use super::{FetchPart, FetchRequest, FetchedPart, PartError};
+use crate::data::permissions::refuse_records;
 use crate::host::ShardHost;
-use crate::host::components::ShardState;
+use crate::host::components::{Clients, ShardState};
 use crate::host::connection::{Connection, Segment};
 use crate::host::dispatch::Flow;
 use crate::host::lending::Allowance;
@@ -31,7 +32,6 @@ use crate::host::peers::Asking;
 use crate::host::reply::{Form, Reply};
 use crate::host::requester::Requester;
 use crate::host::requests::{Asker, FetchGather, FetchedParts, LocalFetch, Waiting, ticket};
-use crate::native::permissions::refuse_records;
 
 /// The longest that a fetch waits.
 const WAIT_AT_MOST: Duration = Duration::from_secs(60);
@@ -43,13 +43,8 @@ const SEGMENT_READ_BYTES: usize = 256 * 1024;
 const SHARE_BYTES_MIN: usize = 32 * 1024;
 
 impl ShardHost {
-    /// Whether a fetch can start on a connection. It cannot until all earlier responses are sent, at which point the connection is resumed.
-    pub(crate) fn may_fetch(&self, id: ConnectionId) -> bool {
-        self.clients.connections.get(&id).is_none_or(Connection::is_idle)
-    }
-
     /// Fetches from at most [`PARTS_MAX`](crate::host::requests::PARTS_MAX) partitions, on whichever shards own them. Only for connections
-    /// that [may fetch](Self::may_fetch).
+    /// that [may fetch](Clients::may_fetch).
     pub(crate) fn fetch(
         &mut self,
         now: Mono,
@@ -65,8 +60,9 @@ impl ShardHost {
         connection.fetch_order.begin(&request.parts);
         for place in self.clients.connections[&from.connection].fetch_order.indexes() {
             let part = request.parts[place as usize];
-            let refused =
-                api.and_then(|api| refuse_records(self, from, &api, Operation::Read, part.partition));
+            let refused = api.and_then(|api| {
+                refuse_records(self.authorizer(), from, &api, Operation::Read, part.partition)
+            });
             if let Some(PartError { reason, .. }) = refused {
                 parts[place as usize].0 = FetchedPart::failed(reason);
                 has_refused = true;
@@ -488,6 +484,13 @@ impl ShardHost {
             }
             Asker::Peer(..) => {}
         }
+    }
+}
+
+impl Clients {
+    /// Whether a fetch can start on a connection. It cannot until all earlier responses are sent, at which point the connection is resumed.
+    pub(crate) fn may_fetch(&self, id: ConnectionId) -> bool {
+        self.connections.get(&id).is_none_or(Connection::is_idle)
     }
 }
 

@@ -14,6 +14,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId, TimestampMs};
 
 use super::{OffsetFound, OffsetWanted, PartError, Position};
+use crate::data::permissions::refuse_records;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::dispatch::Flow;
@@ -22,7 +23,6 @@ use crate::host::peers::Asking;
 use crate::host::reply::{Form, Reply};
 use crate::host::requester::Requester;
 use crate::host::requests::{Asker, Waiting, ticket};
-use crate::native::permissions::refuse_records;
 
 /// Memory limit for decompressing one batch during a search by timestamp.
 const DECOMPRESSED_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -97,8 +97,9 @@ impl ShardHost {
         let api = form.native_api();
         let mut shares: BTreeMap<ShardId, Vec<(u32, OffsetWanted)>> = BTreeMap::new();
         for (place, part) in (0_u32..).zip(wanted) {
-            let refused =
-                api.and_then(|api| refuse_records(self, from, &api, Operation::Describe, part.partition));
+            let refused = api.and_then(|api| {
+                refuse_records(self.authorizer(), from, &api, Operation::Describe, part.partition)
+            });
             match refused {
                 Some(PartError { reason, .. }) => parts[place as usize] = Err(reason),
                 None => shares.entry(self.state.owner(part.partition)).or_default().push((place, part)),

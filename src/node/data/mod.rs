@@ -10,6 +10,7 @@ pub(crate) mod gathering;
 pub(crate) mod list_offsets;
 pub(crate) mod order;
 pub(crate) mod partition_tasks;
+pub(crate) mod permissions;
 pub(crate) mod produce;
 pub(crate) mod records;
 pub(crate) mod segment_reads;

@@ -16,6 +16,7 @@ use ringmain_wire::ids::{Offset, PartitionId, ShardId, TimestampMs};
 use super::records::{RecordRules, refuse_batch};
 use super::timestamps::TimeLimits;
 use super::{Acks, ForwardedBatch, Order, PartError, ProducePart, ProducedPart, Within};
+use crate::data::permissions::refuse_records;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::congestion::Demand;
@@ -28,7 +29,6 @@ use crate::host::requester::Requester;
 use crate::host::requests::{Waiting, of_ticket, ticket};
 use crate::host::stages::ProduceTimes;
 use crate::hot::host::{note_sent_on, note_written, push_back, push_back_peer};
-use crate::native::permissions::refuse_records;
 use crate::peer::Peer;
 
 /// A produce request from a client of this shard.
@@ -69,7 +69,7 @@ pub(crate) struct Begun {
 
 impl ShardHost {
     /// Appends or forwards the batches of a request, at most [`PARTS_MAX`](crate::host::requests::PARTS_MAX). Without a `form` they are a
-    /// chunk of a larger request, see [`Portions`](crate::kafka::Portions).
+    /// chunk of a larger request, see [`Portions`](crate::kafka::portions::Portions).
     pub(crate) fn produce<'a>(
         &mut self,
         now: Now,
@@ -136,7 +136,8 @@ impl ShardHost {
                 continue;
             }
             if let Some(api) = api
-                && let Some(error) = refuse_records(self, from, &api, Operation::Write, partition)
+                && let Some(error) =
+                    refuse_records(self.authorizer(), from, &api, Operation::Write, partition)
             {
                 self.handle_produced(now.mono, number, place, Err(error));
                 continue;

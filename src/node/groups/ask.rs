@@ -157,7 +157,7 @@ impl ShardHost {
             } else {
                 // Without the offsets topic there are no groups, and this request creates none.
                 let mut nobody = Coordinator::new(now, self.groups.settings.clone(), 0);
-                nobody.handle(now, Ticket(0), request, &self.judge());
+                nobody.handle(now, Ticket(0), request, &self.authorizer().judge());
                 let (_, answer) = nobody.poll_answer().expect("nothing has to be written for that");
                 self.handle_group_answer(number, place, answer);
             }

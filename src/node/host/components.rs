@@ -26,7 +26,6 @@ use crate::cluster::growth::Growth;
 use crate::data::list_offsets::Lookings;
 use crate::data::order::Refusals;
 use crate::data::records::RecordJudge;
-use crate::kafka::{Portions, Seeking};
 use crate::metadata::adjusting::Adjusting;
 use crate::metadata::leaving::Leaving;
 use crate::metadata::producer_ids::ProducerIds;
@@ -82,13 +81,6 @@ pub(crate) struct DataPath {
     pub(crate) refusals: Refusals,
     pub(crate) lending: Lending,
     pub(crate) lookings: Lookings,
-}
-
-/// Kafka requests that are handled over several iterations of the event loop.
-#[derive(Debug)]
-pub(crate) struct KafkaWork {
-    pub(crate) portions: Portions,
-    pub(crate) seeking: Seeking,
 }
 
 /// Work that follows from metadata changes, and producer ids.

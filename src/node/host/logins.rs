@@ -14,6 +14,7 @@ use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Mono;
 use ringmain_wire::native::messages::Counter;
+use ringmain_wire::native::vouching::Hidden;
 
 use super::ShardHost;
 use super::connection::{AnswerKey, Connection, Phase, Protocol};
@@ -22,8 +23,7 @@ use super::reply::{Form, Reply};
 use super::requester::Requester;
 use super::seating::Seating;
 use crate::host::components::{AccessControl, Clients};
-use crate::kafka::sasl::answer_kafka_login;
-use crate::native::vouching::login_stamp;
+use crate::host::views::{Authorizer, RequestContext};
 
 /// The time within which a client must log in, if it has to.
 const LOGGED_IN_WITHIN: Duration = Duration::from_secs(10);
@@ -196,16 +196,6 @@ impl ShardHost {
         counters.map(|(name, value)| Counter { name: name.to_owned(), value })
     }
 
-    /// Closes a client's connection shortly after its rejection was sent. Some clients discard data that arrives together with the close,
-    /// and would retry forever.
-    pub(crate) fn dismiss(&mut self, now: Mono, id: ConnectionId) {
-        let Some(connection) = self.clients.connections.get_mut(&id) else { return };
-        let leaves_at = now + HEARD_WITHIN;
-        connection.close();
-        connection.admission.leaves_at = Some(leaves_at);
-        self.access.login_desk.dismissed.push_back((leaves_at, id));
-    }
-
     /// Closes the connections of clients that did not log in in time or were rejected.
     pub(crate) fn cut_off_strangers(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         self.cut_off_unseated(now, effects);
@@ -216,7 +206,7 @@ impl ShardHost {
         {
             let gate = delayed.remove();
             self.answer(gate, Vec::new());
-            self.dismiss(now, gate.connection);
+            self.context().dismiss(now, gate.connection);
         }
         while let Some((_, id)) = self.access.login_desk.dismissed.pop_front_if(|(due, _)| *due <= now) {
             self.clients.touched.push(id);
@@ -265,6 +255,103 @@ impl ShardHost {
             self.handle_end(id, effects);
             self.clients.touched.push(id);
         }
+    }
+
+    /// Handles the result of a password check.
+    pub(crate) fn handle_password_checked(
+        &mut self,
+        now: Mono,
+        token: ComputationToken,
+        result: Result<Outcome, Uncomputed>,
+    ) {
+        let ComputationToken::Other(number) = token else { unreachable!("handshakes end before") };
+        let Some(Check { from, reply, mut origin }) = self.access.login_desk.checks.remove(&number) else {
+            return;
+        };
+        let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return };
+        let login = match &mut origin {
+            Origin::Client(_) => &mut connection.admission.login,
+            Origin::Gateway(login) => login,
+        };
+        let claimed = login.user().unwrap_or_default();
+        let mut known = match result {
+            Ok(outcome) => login.handle_checked(
+                outcome.downcast().is_ok_and(|is_right| *is_right),
+                self.state.catalog.users(),
+            ),
+            // Too many checks are in progress.
+            Err(_) => Err(Refusal::NotNow),
+        };
+        if let Origin::Client(gate) = origin {
+            let (throttled, delay) =
+                self.access.login_desk.throttle(now, &from, (Way::Plain, &claimed), known);
+            known = throttled.and_then(|user| {
+                self.context().admit(now, &from, Arc::clone(&user), Way::Plain).map(|()| user)
+            });
+            if delay.is_zero() {
+                self.answer(gate, Vec::new());
+            } else {
+                self.access.login_desk.delayed.insert((now + delay, from.connection), gate);
+            }
+        }
+        let known =
+            known.map_err(|refusal| if self.state.may_lack_topics() { Refusal::NotNow } else { refusal });
+        if let &Err(refusal) = &known {
+            self.access.login_desk.log_refusal(now, &from, (Some(Way::Plain), Some(&claimed)), refusal);
+        }
+        self.answer_password_check(now, reply, known);
+    }
+}
+
+impl RequestContext<'_> {
+    /// Checks a user's password for the gateway; `caller` identifies the gateway's client and its address. The gateway's later requests are
+    /// not blocked.
+    ///
+    /// # Errors
+    /// Returns an error if the login is rejected before the password can be checked.
+    pub(crate) fn check_callers_password(
+        &mut self,
+        now: Mono,
+        caller: Requester,
+        form: Form,
+        (user, password): (&str, &str),
+        effects: &mut Effects<Mail>,
+    ) -> Result<(), Refusal> {
+        let mut login = Login::Begun(Way::Plain);
+        let message = format!("\0{user}\0{password}");
+        let step =
+            login.handle(message.as_bytes(), self.state.catalog.users(), &mut self.access.login_desk.logins);
+        match step {
+            Ok(Step::Check(check)) => {
+                let Some(connection) = self.clients.connections.get_mut(&caller.connection) else {
+                    return Ok(());
+                };
+                let reply = Reply { key: connection.reserve_answer(), form };
+                let pending = Check { from: caller, reply, origin: Origin::Gateway(login) };
+                self.access.login_desk.begin_check(pending, check, effects);
+                Ok(())
+            }
+            Ok(_) => unreachable!("a password that is shown has to be checked"),
+            Err(refusal) => {
+                self.access.login_desk.log_refusal(now, &caller, (Some(Way::Plain), Some(user)), refusal);
+                Err(refusal)
+            }
+        }
+    }
+
+    /// Checks a password off the event loop. The client's later requests wait for the response.
+    pub(crate) fn check_password(
+        &mut self,
+        from: &Requester,
+        form: Form,
+        check: PasswordCheck,
+        effects: &mut Effects<Mail>,
+    ) {
+        let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return };
+        let (gate, key) = (connection.reserve_answer(), connection.reserve_answer());
+        connection.wait_for(key);
+        let pending = Check { from: from.clone(), reply: Reply { key, form }, origin: Origin::Client(gate) };
+        self.access.login_desk.begin_check(pending, check, effects);
     }
 
     /// Handles the next message of a login.
@@ -323,104 +410,14 @@ impl ShardHost {
         connection.begin_session(Session::new(user, way, now, lifetime))
     }
 
-    /// Checks a password off the event loop. The client's later requests wait for the response.
-    pub(crate) fn check_password(
-        &mut self,
-        from: &Requester,
-        form: Form,
-        check: PasswordCheck,
-        effects: &mut Effects<Mail>,
-    ) {
-        let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return };
-        let (gate, key) = (connection.reserve_answer(), connection.reserve_answer());
-        connection.wait_for(key);
-        let pending = Check { from: from.clone(), reply: Reply { key, form }, origin: Origin::Client(gate) };
-        self.access.login_desk.begin_check(pending, check, effects);
-    }
-
-    /// Checks a user's password for the gateway; `caller` identifies the gateway's client and its address. The gateway's later requests are
-    /// not blocked.
-    ///
-    /// # Errors
-    /// Returns an error if the login is rejected before the password can be checked.
-    pub(crate) fn check_callers_password(
-        &mut self,
-        now: Mono,
-        caller: Requester,
-        form: Form,
-        (user, password): (&str, &str),
-        effects: &mut Effects<Mail>,
-    ) -> Result<(), Refusal> {
-        let mut login = Login::Begun(Way::Plain);
-        let message = format!("\0{user}\0{password}");
-        let step =
-            login.handle(message.as_bytes(), self.state.catalog.users(), &mut self.access.login_desk.logins);
-        match step {
-            Ok(Step::Check(check)) => {
-                let Some(connection) = self.clients.connections.get_mut(&caller.connection) else {
-                    return Ok(());
-                };
-                let reply = Reply { key: connection.reserve_answer(), form };
-                let pending = Check { from: caller, reply, origin: Origin::Gateway(login) };
-                self.access.login_desk.begin_check(pending, check, effects);
-                Ok(())
-            }
-            Ok(_) => unreachable!("a password that is shown has to be checked"),
-            Err(refusal) => {
-                self.access.login_desk.log_refusal(now, &caller, (Some(Way::Plain), Some(user)), refusal);
-                Err(refusal)
-            }
-        }
-    }
-
-    /// Handles the result of a password check.
-    pub(crate) fn handle_password_checked(
-        &mut self,
-        now: Mono,
-        token: ComputationToken,
-        result: Result<Outcome, Uncomputed>,
-    ) {
-        let ComputationToken::Other(number) = token else { unreachable!("handshakes end before") };
-        let Some(Check { from, reply, mut origin }) = self.access.login_desk.checks.remove(&number) else {
-            return;
-        };
-        let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return };
-        let login = match &mut origin {
-            Origin::Client(_) => &mut connection.admission.login,
-            Origin::Gateway(login) => login,
-        };
-        let claimed = login.user().unwrap_or_default();
-        let mut known = match result {
-            Ok(outcome) => login.handle_checked(
-                outcome.downcast().is_ok_and(|is_right| *is_right),
-                self.state.catalog.users(),
-            ),
-            // Too many checks are in progress.
-            Err(_) => Err(Refusal::NotNow),
-        };
-        if let Origin::Client(gate) = origin {
-            let (throttled, delay) =
-                self.access.login_desk.throttle(now, &from, (Way::Plain, &claimed), known);
-            known = throttled
-                .and_then(|user| self.admit(now, &from, Arc::clone(&user), Way::Plain).map(|()| user));
-            if delay.is_zero() {
-                self.answer(gate, Vec::new());
-            } else {
-                self.access.login_desk.delayed.insert((now + delay, from.connection), gate);
-            }
-        }
-        let known =
-            known.map_err(|refusal| if self.state.may_lack_topics() { Refusal::NotNow } else { refusal });
-        if let &Err(refusal) = &known {
-            self.access.login_desk.log_refusal(now, &from, (Some(Way::Plain), Some(&claimed)), refusal);
-        }
-        match reply.form {
-            Form::Native(form) => {
-                let stamp = known.map(|user| login_stamp(self, &user).unwrap_or_default());
-                self.clients.answer_own(reply.key, form.password_checked(stamp));
-            }
-            Form::Kafka(form) => answer_kafka_login(self, now, reply.key, form, known.map(drop)),
-        }
+    /// Closes a client's connection shortly after its rejection was sent. Some clients discard data that arrives together with the close,
+    /// and would retry forever.
+    pub(crate) fn dismiss(&mut self, now: Mono, id: ConnectionId) {
+        let Some(connection) = self.clients.connections.get_mut(&id) else { return };
+        let leaves_at = now + HEARD_WITHIN;
+        connection.close();
+        connection.admission.leaves_at = Some(leaves_at);
+        self.access.login_desk.dismissed.push_back((leaves_at, id));
     }
 }
 
@@ -470,4 +467,12 @@ const fn words(refusal: Refusal) -> &'static str {
         Refusal::NotTried => "the client sent a request without logging in",
         Refusal::NotNow => "the login cannot be verified now",
     }
+}
+
+/// Returns a digest of all of a user's current credentials, or `None` if there is no such user.
+pub(crate) fn login_stamp(authorizer: Authorizer<'_>, name: &str) -> Option<Hidden> {
+    let user = authorizer.state.catalog.users().get(name).filter(|user| !user.logins.is_empty())?;
+    let keys = user.logins.values().map(|kept| kept.keys().0);
+    let texts: Vec<&[u8]> = core::iter::once(name.as_bytes()).chain(keys).collect();
+    Some(Hidden(authorizer.access.login_desk.logins.voucher.as_ref()?.digest(&texts).as_ref().to_vec()))
 }

@@ -14,10 +14,13 @@ pub(crate) mod audit;
 pub(crate) mod awaited;
 pub(crate) mod components;
 pub(crate) mod congestion;
+pub(crate) mod disk_room;
 pub(crate) mod dispatch;
+pub(crate) mod error_codes;
 pub(crate) mod faults;
 pub(crate) mod former_logs;
 pub(crate) mod frame_room;
+pub(crate) mod kafka_settings;
 pub(crate) mod lending;
 pub(crate) mod lifecycle;
 pub(crate) mod links;
@@ -41,6 +44,7 @@ pub mod surroundings;
 pub(crate) mod throttling;
 pub(crate) mod truncation;
 pub(crate) mod turns;
+pub(crate) mod views;
 
 #[cfg(test)]
 pub(crate) mod testing;
@@ -75,21 +79,23 @@ use crate::data::records::RecordJudge;
 use crate::groups::Groups;
 use crate::hot::Hot;
 use crate::hot::host::poll_heat;
+use crate::kafka::KafkaWork;
+use crate::kafka::elect_leaders::poll_electing;
 use crate::kafka::portions::resume_portions;
-use crate::kafka::{KafkaSettings, Portions, Seeking};
 use crate::metadata::adjusting::Adjusting;
 use crate::metadata::leaving::Leaving;
 use crate::metadata::producer_ids::ProducerIds;
 use crate::peer::Links;
 use crate::transactions::Transactions;
 use audit::Audit;
-use components::{AccessControl, Clients, DataPath, KafkaWork, MetadataWork, ShardState};
+use components::{AccessControl, Clients, DataPath, MetadataWork, ShardState};
 use congestion::Congestion;
 use connection::Protocol;
 use faults::Faults;
 use former_logs::FormerLogRemoval;
 pub use former_logs::FormerLogs;
 use frame_room::FrameRoom;
+use kafka_settings::KafkaSettings;
 pub use lending::LENT_BYTES_MAX_DEFAULT;
 use lending::Lending;
 use lifecycle::Life;
@@ -201,7 +207,7 @@ impl ShardHost {
                 adjusting: Adjusting::default(),
                 leaving: Leaving::default(),
             },
-            kafka_work: KafkaWork { portions: Portions::default(), seeking: Seeking::default() },
+            kafka_work: KafkaWork::default(),
             data: DataPath {
                 congestion: Congestion::default(),
                 record_judge: RecordJudge::default(),
@@ -486,7 +492,7 @@ impl Host for ShardHost {
         self.poll_life(now.mono, effects);
         resume_portions(self, now, effects);
         self.poll_cluster(now.mono, effects);
-        self.poll_growth(now, effects);
+        self.poll_growth(now, effects, poll_electing);
         self.answer_changes_without_room(now.mono, effects);
         // The controller decides based on the applied metadata, which may have just changed.
         self.poll_controller(now.wall, effects);

@@ -12,10 +12,10 @@ use ringmain_metadata::catalog::Catalog;
 use ringmain_shard::event::ConnectionId;
 use ringmain_wire::native::errors::NOT_PERMITTED;
 
-use super::ShardHost;
 use super::audit::Refused;
 use super::requester::Requester;
 use crate::host::components::{AccessControl, Clients};
+use crate::host::views::Authorizer;
 
 /// Makes authorization decisions from the current ACLs and settings.
 #[derive(Clone, Copy)]
@@ -114,15 +114,15 @@ fn caller(from: &Requester) -> Caller<'_> {
     Caller { user: from.user.as_deref(), address: from.address() }
 }
 
-impl ShardHost {
+impl<'a> Authorizer<'a> {
     /// Returns the authorizer.
-    pub(crate) fn judge(&self) -> Judge<'_> {
+    pub(crate) fn judge(self) -> Judge<'a> {
         Judge::new(&self.state.catalog, self.access.login_desk.logins.demand)
     }
 
     /// Whether a client may perform an operation. `api` names the request in the audit log.
     pub(crate) fn permits(
-        &self,
+        self,
         from: &Requester,
         api: &dyn Display,
         operation: Operation,
@@ -145,7 +145,7 @@ impl ShardHost {
 
     /// Whether a client may perform an operation on at least one resource of a kind.
     pub(crate) fn permits_anywhere(
-        &self,
+        self,
         from: &Requester,
         api: &dyn Display,
         operation: Operation,
@@ -161,13 +161,13 @@ impl ShardHost {
     }
 
     /// Whether a client may create a topic of that name.
-    pub(crate) fn permits_topic(&self, from: &Requester, api: &dyn Display, name: &str) -> bool {
+    pub(crate) fn permits_topic(self, from: &Requester, api: &dyn Display, name: &str) -> bool {
         self.judge().allows(from, Operation::Create, Resource::CLUSTER)
             || self.permits(from, api, Operation::Create, Resource::topic(name))
     }
 
     /// Whether a client may use an idempotent producer.
-    pub(crate) fn permits_producer(&self, from: &Requester, api: &dyn Display) -> bool {
+    pub(crate) fn permits_producer(self, from: &Requester, api: &dyn Display) -> bool {
         self.judge().allows(from, Operation::IdempotentWrite, Resource::CLUSTER)
             || self.permits_anywhere(from, api, Operation::Write, Kind::Topic)
     }

@@ -3,7 +3,9 @@
 use ringmain_wire::kafka;
 use ringmain_wire::native::frame::FrameHeader;
 
-use crate::kafka::REQUEST_BYTES_MAX;
+/// Maximum Kafka request size in bytes, excluding the size prefix (`socket.request.max.bytes`). This is Kafka's default, which clients rely on.
+/// Only produce requests may exceed the native frame limit.
+pub(crate) const REQUEST_BYTES_MAX: u32 = 100 * 1024 * 1024;
 
 /// The protocol that a client uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,10 +1,14 @@
 //! Encodes the results of request handlers in the client's protocol and delivers them as responses.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use ringmain_access::permissions::Resource;
 use ringmain_access::quotas::Key;
+use ringmain_access::scram;
 use ringmain_coordinators::groups;
 use ringmain_metadata::controller::{Decision, Refusal};
+use ringmain_shard::time::Mono;
 use ringmain_wire::ids::ProducerId;
 use ringmain_wire::native::frame::Api;
 use ringmain_wire::native::groups::GroupListing;
@@ -12,6 +16,7 @@ use ringmain_wire::peer::TransactionAnswer;
 
 use super::ShardHost;
 use super::connection::{AnswerKey, Segment};
+use super::logins::login_stamp;
 use super::mail::Question;
 use super::permissions::Judge;
 use super::stages::ProduceTimes;
@@ -21,6 +26,7 @@ use crate::data::partition_tasks::TaskResult;
 use crate::data::{FetchedPart, ProducedPart};
 use crate::host::components::Clients;
 use crate::kafka::form::{answer_kafka_decisions, answer_kafka_reports};
+use crate::kafka::sasl::answer_kafka_login;
 use crate::native::permissions::without_hidden_offsets;
 use crate::native::stats::native_reports;
 use crate::native::topics::native_decision;
@@ -61,7 +67,7 @@ impl Form {
     ) -> Option<groups::GroupError> {
         match self {
             Self::Native(form) => unreachable!("{form:?} asks one question"),
-            Self::Kafka(form) => form.refuse_group_question(host, question),
+            Self::Kafka(form) => form.refuse_group_question(host.authorizer(), question),
         }
     }
 
@@ -140,7 +146,7 @@ impl ShardHost {
             Form::Native(form) => {
                 // The client may have disconnected.
                 let Some(from) = self.clients.requester(reply.key.connection) else { return };
-                let bytes = native_decision(self, from, form, decisions);
+                let bytes = native_decision(self.authorizer(), from, form, decisions);
                 self.clients.answer_own(reply.key, bytes);
             }
             Form::Kafka(form) => answer_kafka_decisions(self, reply.key, form, decisions),
@@ -151,7 +157,7 @@ impl ShardHost {
     pub(crate) fn answer_transactions(&mut self, reply: Reply, mut answers: Vec<TransactionAnswer>) {
         // The client may have disconnected.
         let Some(from) = self.clients.requester(reply.key.connection) else { return };
-        let judge = self.judge();
+        let judge = self.authorizer().judge();
         for answer in &mut answers {
             let TransactionAnswer::Described(all) = answer else { continue };
             all.retain(|it| judge.shows(from, Resource::transactional_id(&it.id)));
@@ -175,7 +181,7 @@ impl ShardHost {
             Form::Kafka(form) => {
                 // The client may have disconnected.
                 let Some(from) = self.clients.requester(reply.key.connection) else { return };
-                form.group_answer(answer, kafka::Sight::new(self.judge(), from))
+                form.group_answer(answer, kafka::Sight::new(self.authorizer().judge(), from))
             }
         };
         self.clients.answer_own(reply.key, bytes);
@@ -184,10 +190,26 @@ impl ShardHost {
     /// Responds to a native client's group request with an encoded frame, which may come from another node.
     pub(crate) fn answer_group_frame(&mut self, key: AnswerKey, frame: Bytes) {
         let frame = match self.clients.requester(key.connection) {
-            Some(from) => without_hidden_offsets(self, from, frame),
+            Some(from) => without_hidden_offsets(self.authorizer(), from, frame),
             None => frame,
         };
         self.clients.answer_own(key, frame);
+    }
+
+    /// Responds once a password has been checked, with the user or the reason for the rejection.
+    pub(crate) fn answer_password_check(
+        &mut self,
+        now: Mono,
+        reply: Reply,
+        known: Result<Arc<str>, scram::Refusal>,
+    ) {
+        match reply.form {
+            Form::Native(form) => {
+                let stamp = known.map(|user| login_stamp(self.authorizer(), &user).unwrap_or_default());
+                self.clients.answer_own(reply.key, form.password_checked(stamp));
+            }
+            Form::Kafka(form) => answer_kafka_login(self, now, reply.key, form, known.map(drop)),
+        }
     }
 
     /// Responds with the reports gathered from the shards.
@@ -196,7 +218,7 @@ impl ShardHost {
             Form::Native(form) => {
                 // The client has disconnected.
                 let Some(from) = self.clients.requester(reply.key.connection) else { return };
-                let bytes = native_reports(self, from, form, question, reports);
+                let bytes = native_reports(self.authorizer(), from, form, question, reports);
                 self.clients.answer_own(reply.key, bytes);
             }
             Form::Kafka(form) => answer_kafka_reports(self, reply.key, form, reports),

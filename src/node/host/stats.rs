@@ -4,7 +4,7 @@ use ringmain_metadata::health::counter_of;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::partition::Partition;
 use ringmain_shard::store::{MemoryOwner, StoreCounters};
-use ringmain_wire::ids::{PartitionId, ShardId, TopicId};
+use ringmain_wire::ids::{Offset, PartitionId, ShardId, TopicId};
 use ringmain_wire::native::cluster::{ClusterDescription, DriversResponse, PartitionReplicas};
 use ringmain_wire::native::hot::ShardHeat;
 use ringmain_wire::native::layout::{LayoutResponse, RecoverResponse};
@@ -20,7 +20,6 @@ use super::requests::Waiting;
 use crate::cluster::rollout;
 use crate::host::components::{Clients, ShardState};
 use crate::hot::host::{heat_counters, heat_here};
-use crate::kafka::describe_quorum::metadata_log;
 
 /// A query to several shards that is waiting for their reports.
 #[derive(Debug)]
@@ -335,4 +334,12 @@ impl Clients {
         let bytes = held.sum::<usize>() + self.long_answers.bytes();
         MemoryOwner { name: "connections", bytes, bytes_max: None }
     }
+}
+
+/// Returns the state of the metadata log. Runs on shard 0.
+fn metadata_log(state: &ShardState) -> MetadataLog {
+    let log = state.store.partition(PartitionId::METADATA);
+    let (end, high_watermark) =
+        log.map_or((Offset::ZERO, Offset::ZERO), |log| (log.end(), log.high_watermark()));
+    MetadataLog { end, high_watermark, replicas: state.replicas_here(PartitionId::METADATA.topic) }
 }

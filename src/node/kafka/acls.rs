@@ -26,7 +26,7 @@ use super::long_lists::respond_with_list;
 use super::respond;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
-use crate::host::components::ShardState;
+use crate::host::components::{Clients, ShardState};
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
@@ -74,7 +74,7 @@ pub(super) fn kafka_describe_acls(
         operation: request.operation,
         permission_type: request.permission_type,
     };
-    let filter = if host.judge().is_without_logins() {
+    let filter = if host.authorizer().judge().is_without_logins() {
         Err(Refused::new(KafkaError::SecurityDisabled, "No Authorizer is configured on the broker"))
     } else {
         read_filter(&filter)
@@ -98,7 +98,7 @@ pub(super) fn kafka_create_acls(
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: CreateAclsRequest<'_> = asked.decode()?;
-    let is_off = host.judge().is_without_logins();
+    let is_off = host.authorizer().judge().is_without_logins();
     let read = |creation| if is_off { Err(no_security()) } else { read_creation(creation) };
     let (mut creating, mut add) = (Vec::new(), Vec::new());
     for wanted in request.creations.iter().map(read) {
@@ -123,7 +123,7 @@ pub(super) fn kafka_delete_acls(
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: DeleteAclsRequest<'_> = asked.decode()?;
-    let is_off = host.judge().is_without_logins();
+    let is_off = host.authorizer().judge().is_without_logins();
     let a_look = host.state.catalog.permissions().count();
     let mut left = Left { looks: LOOKS_MAX, a_look, deletions: DELETED_MAX };
     let find =
@@ -174,19 +174,19 @@ fn no_security() -> Refused {
 }
 
 /// Responds to an unauthorized CreateAcls request with an error for each ACL.
-pub(super) fn refuse_creations(host: &mut ShardHost, asked: &Asked<'_>) -> Result<Flow, Closing> {
+pub(super) fn refuse_creations(clients: &mut Clients, asked: &Asked<'_>) -> Result<Flow, Closing> {
     let request: CreateAclsRequest<'_> = asked.decode()?;
     let refused = request.creations.iter().map(|_| Some(Refused::denied(Kind::Cluster)));
     let creating = Creating(refused.collect());
-    Ok(respond(&mut host.clients, asked, &creating.response(&[])))
+    Ok(respond(clients, asked, &creating.response(&[])))
 }
 
 /// Responds to an unauthorized DeleteAcls request with an error for each filter.
-pub(super) fn refuse_deletions(host: &mut ShardHost, asked: &Asked<'_>) -> Result<Flow, Closing> {
+pub(super) fn refuse_deletions(clients: &mut Clients, asked: &Asked<'_>) -> Result<Flow, Closing> {
     let request: DeleteAclsRequest<'_> = asked.decode()?;
     let refused = request.filters.iter().map(|_| Err(Refused::denied(Kind::Cluster)));
     let deleting = Deleting(refused.collect());
-    Ok(respond(&mut host.clients, asked, &deleting.response(&[])))
+    Ok(respond(clients, asked, &deleting.response(&[])))
 }
 
 impl Creating {
@@ -365,8 +365,8 @@ impl Told {
         Self { filter, last: None, has_looked: false, found: BTreeMap::new() }
     }
 
-    fn look_on(&mut self, host: &ShardHost) {
-        let next = host.state.catalog.permissions().after(self.last.as_ref()).take(LOOKED_AT_ONCE);
+    fn look_on(&mut self, state: &ShardState) {
+        let next = state.catalog.permissions().after(self.last.as_ref()).take(LOOKED_AT_ONCE);
         let next: Vec<&Acl> = next.collect();
         for acl in next.iter().filter(|acl| self.filter.matches(acl)) {
             let thing = (acl.kind, acl.name.clone(), acl.is_prefix);
@@ -383,7 +383,7 @@ impl LongList for Told {
     fn tell_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {
         if !self.has_looked {
             left.spend(LOOKED_AT_ONCE / LOOKED_A_STEP);
-            self.look_on(host);
+            self.look_on(&host.state);
             return true;
         }
         let Some((thing, mut acls)) = self.found.pop_first() else { return false };

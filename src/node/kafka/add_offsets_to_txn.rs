@@ -23,8 +23,8 @@ pub(super) fn kafka_add_offsets_to_txn(
 ) -> Result<Flow, Closing> {
     let AddOffsetsToTxnRequest { transactional_id: id, producer_id, producer_epoch, group_id } =
         asked.decode()?;
-    let denied = if may_transact(host, asked, id) {
-        refuse_group(host, asked, group_id).map(|_| KafkaError::GroupAuthorizationFailed)
+    let denied = if may_transact(host.authorizer(), asked, id) {
+        refuse_group(host.authorizer(), asked, group_id).map(|_| KafkaError::GroupAuthorizationFailed)
     } else {
         Some(ID_DENIED)
     };

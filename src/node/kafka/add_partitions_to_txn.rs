@@ -29,11 +29,12 @@ pub(super) fn kafka_add_partitions_to_txn(
 ) -> Result<Flow, Closing> {
     let request: AddPartitionsToTxnRequest<'_> = asked.decode()?;
     let (id, named) = (request.v3_and_below_transactional_id, request.v3_and_below_topics.into_iter());
-    if !may_transact(host, asked, id) {
+    if !may_transact(host.authorizer(), asked, id) {
         let topics = Topics::new(named.map(|topic| Topic::unknown(topic.name, topic.partitions)));
         return Ok(respond(&mut host.clients, asked, &topics.added(ID_DENIED)));
     }
-    let mut topics = Topics::new(named.map(|topic| asked_topic(host, asked, topic.name, topic.partitions)));
+    let mut topics =
+        Topics::new(named.map(|topic| asked_topic(host.authorizer(), asked, topic.name, topic.partitions)));
     let all: Vec<_> = topics
         .iter()
         .flat_map(|topic| topic.partitions.iter().map(|&index| topic.partition(index)))

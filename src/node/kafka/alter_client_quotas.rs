@@ -16,6 +16,7 @@ use super::form::Kept;
 use super::respond;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
+use crate::host::components::Clients;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
@@ -24,10 +25,10 @@ use crate::host::mail::Mail;
 pub(super) struct Changing(Vec<(Vec<AlteredEntity<'static>>, Option<Refused>)>);
 
 /// Responds to an unauthorized request with an error for each entity.
-pub(super) fn refuse(host: &mut ShardHost, asked: &Asked<'_>) -> Result<Flow, Closing> {
+pub(super) fn refuse(clients: &mut Clients, asked: &Asked<'_>) -> Result<Flow, Closing> {
     let request: AlterClientQuotasRequest<'_> = asked.decode()?;
     let refused = request.entries.iter().map(|entry| (named(entry), Some(Refused::denied(Kind::Cluster))));
-    Ok(respond(&mut host.clients, asked, &Changing(refused.collect()).response(Vec::new())))
+    Ok(respond(clients, asked, &Changing(refused.collect()).response(Vec::new())))
 }
 
 pub(super) fn kafka_alter_quotas(

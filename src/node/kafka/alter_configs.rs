@@ -21,7 +21,7 @@ pub(super) fn kafka_alter_configs(
 ) -> Result<Flow, Closing> {
     let request: AlterConfigsRequest<'_> = asked.decode()?;
     let wanted = request.resources.iter().map(wanted);
-    let may = |resource: Resource<'_>| is_permitted(host, asked, resource);
+    let may = |resource: Resource<'_>| is_permitted(host.authorizer(), asked, resource);
     let changing = Changing::of(&host.state.catalog, wanted, may, request.validate_only)
         .refused_as(|refused| unless_known_elsewhere(&host.state, refused));
     let commands = changing.commands();

@@ -1,6 +1,5 @@
 //! AlterReplicaLogDirs: accepts only the broker's single directory, which the rollback plans of `kafka-reassign-partitions` name.
 
-use ringmain_shard::effect::Effects;
 use ringmain_wire::ids::{PartitionId, PartitionIndex};
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::alter_replica_log_dirs::{
@@ -10,37 +9,32 @@ use ringmain_wire::kafka::alter_replica_log_dirs::{
 
 use super::respond;
 use super::{Asked, Closing};
-use crate::host::ShardHost;
+use crate::host::components::Clients;
 use crate::host::dispatch::Flow;
-use crate::host::mail::Mail;
+use crate::host::views::RequestContext;
 
 /// Responds to an unauthorized request with an error for each partition.
-pub(super) fn refuse(host: &mut ShardHost, asked: &Asked<'_>) -> Result<Flow, Closing> {
+pub(super) fn refuse(clients: &mut Clients, asked: &Asked<'_>) -> Result<Flow, Closing> {
     let request: AlterReplicaLogDirsRequest<'_> = asked.decode()?;
-    Ok(respond(
-        &mut host.clients,
-        asked,
-        &response(&request, |_, _, _| KafkaError::ClusterAuthorizationFailed),
-    ))
+    Ok(respond(clients, asked, &response(&request, |_, _, _| KafkaError::ClusterAuthorizationFailed)))
 }
 
 pub(super) fn kafka_alter_replica_log_dirs(
-    host: &mut ShardHost,
+    context: &mut RequestContext<'_>,
     asked: &Asked<'_>,
-    _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: AlterReplicaLogDirsRequest<'_> = asked.decode()?;
     let response = response(&request, |path, topic, index| {
-        let id = host
+        let id = context
             .state
             .catalog
             .by_name(topic)
             .map(|topic| PartitionId::new(topic.id, PartitionIndex(index.cast_unsigned())));
         let is_here = |id| {
-            host.state.catalog.topic_of(id).is_some()
-                && host.state.catalog.has_copy(host.state.identity.node, id)
+            context.state.catalog.topic_of(id).is_some()
+                && context.state.catalog.has_copy(context.state.identity.node, id)
         };
-        if path != host.kafka.data_dir {
+        if path != context.kafka.data_dir {
             KafkaError::LogDirNotFound
         } else if id.is_some_and(is_here) {
             KafkaError::None
@@ -49,7 +43,7 @@ pub(super) fn kafka_alter_replica_log_dirs(
             KafkaError::ReplicaNotAvailable
         }
     });
-    Ok(respond(&mut host.clients, asked, &response))
+    Ok(respond(context.clients, asked, &response))
 }
 
 fn response<'a>(

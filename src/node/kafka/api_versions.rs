@@ -1,7 +1,6 @@
 //! ApiVersions: reports the APIs that this broker supports. It is the first request of nearly every client.
 
 use ringmain_access::login::Demand;
-use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::api_versions::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
@@ -12,10 +11,9 @@ use super::respond;
 use super::settings::kafka_cluster_id;
 use super::settings::kafka_node_id;
 use super::{Asked, Closing, end_txn, produce, sasl, txn_offset_commit};
-use crate::host::ShardHost;
 use crate::host::components::{Clients, ShardState};
 use crate::host::dispatch::Flow;
-use crate::host::mail::Mail;
+use crate::host::views::RequestContext;
 
 /// Kafka's feature for the metadata format version. Tools derive the broker's version from it.
 const METADATA_VERSION: &str = "metadata.version";
@@ -42,15 +40,14 @@ const VERSIONS_WITH_EPOCHS: [(Api, i16); 3] = [
 ];
 
 pub(super) fn kafka_api_versions(
-    host: &mut ShardHost,
+    context: &mut RequestContext<'_>,
     asked: &Asked<'_>,
-    _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: ApiVersionsRequest<'_> = asked.decode()?;
-    let error_code = check_client(&host.state, asked.header.version, &request);
+    let error_code = check_client(context.state, asked.header.version, &request);
     if error_code != ErrorCode::None {
         return Ok(respond(
-            &mut host.clients,
+            context.clients,
             asked,
             &ApiVersionsResponse { error_code, ..Default::default() },
         ));
@@ -74,11 +71,13 @@ pub(super) fn kafka_api_versions(
         min_version_level: level,
     };
     // A fenced node may be about to learn that its cluster has authentication.
-    let has_logins = host.access.login_desk.logins.demand != Demand::Off || host.is_fenced();
+    let has_logins =
+        context.access.login_desk.logins.demand != Demand::Off || context.authorizer().is_fenced();
     let rows = ROWS.iter().filter(|row| has_logins || !sasl::is_of_logins(row.api));
     // Transactions are enabled once all nodes support them. Clients use the features with the highest epoch that any node reports.
-    let has_transactions = host.state.has_transactions();
-    host.clients
+    let has_transactions = context.state.has_transactions();
+    context
+        .clients
         .connections
         .entry(asked.from.connection)
         .and_modify(|it| it.has_older_versions = !has_transactions);
@@ -99,7 +98,7 @@ pub(super) fn kafka_api_versions(
         finalized_features: always.into_iter().chain(transactions).collect(),
         ..Default::default()
     };
-    Ok(respond(&mut host.clients, asked, &response))
+    Ok(respond(context.clients, asked, &response))
 }
 
 /// Handles an unsupported request version. Only ApiVersions gets a response, in the oldest format, which every client can read.

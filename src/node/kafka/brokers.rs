@@ -12,8 +12,8 @@ use ringmain_wire::kafka::ErrorCode as KafkaError;
 
 use super::settings::kafka_node_id;
 use super::topics::Topics;
-use crate::host::ShardHost;
 use crate::host::components::ShardState;
+use crate::host::kafka_settings::KafkaSettings;
 use crate::host::requester::Requester;
 
 /// A broker that clients can reach.
@@ -82,28 +82,22 @@ fn told_rack(state: &ShardState, node: NodeId) -> Option<Cow<'static, str>> {
 }
 
 /// Returns this broker as advertised to the client of a connection.
-pub(super) fn this_broker(shard_host: &ShardHost, from: &Requester) -> Broker {
-    let (host, port) = shard_host.kafka.told_at(from.listener);
+pub(super) fn this_broker(state: &ShardState, kafka: &KafkaSettings, from: &Requester) -> Broker {
+    let (host, port) = kafka.told_at(from.listener);
     let host = match (host, from.dialled()) {
         (Some(host), _) => host.to_owned().into(),
         (None, Some(address)) => address.to_string().into(),
         (None, None) => Cow::Borrowed("localhost"),
     };
-    Broker {
-        id: kafka_node_id(&shard_host.state),
-        host,
-        port: port.into(),
-        rack: told_rack(&shard_host.state, shard_host.state.identity.node),
-    }
+    Broker { id: kafka_node_id(state), host, port: port.into(), rack: told_rack(state, state.identity.node) }
 }
 
 /// Returns all brokers that the client of a connection can reach, including this one.
-pub(super) fn brokers(host: &ShardHost, from: &Requester) -> Brokers {
-    let other = |node: NodeId| {
-        Some((node, broker_at(&host.state, node, host.state.kafka_address(node, from.listener)?)))
-    };
-    let this = (host.state.identity.node, this_broker(host, from));
-    Brokers(other_members(&host.state).filter_map(other).chain([this]).collect())
+pub(super) fn brokers(state: &ShardState, kafka: &KafkaSettings, from: &Requester) -> Brokers {
+    let other =
+        |node: NodeId| Some((node, broker_at(state, node, state.kafka_address(node, from.listener)?)));
+    let this = (state.identity.node, this_broker(state, kafka, from));
+    Brokers(other_members(state).filter_map(other).chain([this]).collect())
 }
 
 /// Returns all other brokers, reachable from here or not, while this node has no quorum to know the leaders or has not joined them. Returns
@@ -172,28 +166,34 @@ pub(super) fn led_by_other(
 }
 
 /// Rejects the partitions that another broker leads. They are not forwarded: the client connects to the leader itself.
-pub(super) fn refuse_led_elsewhere(host: &ShardHost, from: &Requester, topics: &mut Topics) {
-    refuse_led_elsewhere_unless(host, from, topics, |_| false);
+pub(super) fn refuse_led_elsewhere(
+    state: &ShardState,
+    kafka: &KafkaSettings,
+    from: &Requester,
+    topics: &mut Topics,
+) {
+    refuse_led_elsewhere_unless(state, kafka, from, topics, |_| false);
 }
 
 /// Rejects the partitions that another broker leads, except those that have a leader and for which `is_served` holds.
 pub(super) fn refuse_led_elsewhere_unless(
-    host: &ShardHost,
+    state: &ShardState,
+    kafka: &KafkaSettings,
     from: &Requester,
     topics: &mut Topics,
     is_served: impl Fn(PartitionId) -> bool,
 ) {
-    if host.state.cluster.is_none() {
+    if state.cluster.is_none() {
         return;
     }
     let ids = topics.iter().flat_map(|topic| topic.partitions.iter().map(|&index| topic.partition(index)));
-    let led_by_other = led_by_other(&host.state);
+    let led_by_other = led_by_other(state);
     let refused = |id| led_by_other(id).filter(|(leader, _)| leader.is_none() || !is_served(id));
     let elsewhere: Vec<_> = ids.enumerate().filter_map(|(place, id)| Some((place, refused(id)?))).collect();
     if elsewhere.is_empty() {
         return;
     }
-    let brokers = brokers(host, from);
+    let brokers = brokers(state, kafka, from);
     for (place, (leader, epoch)) in elsewhere {
         let broker = leader.and_then(|node| brokers.of(node));
         topics.refuse_for(place, broker.map(|broker| (broker, epoch)));

@@ -30,9 +30,11 @@ pub(super) fn kafka_consumer_group_heartbeat(
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: ConsumerGroupHeartbeatRequest<'_> = asked.decode()?;
-    let refusal = refuse_group(host, asked, request.group_id).or_else(|| {
+    let refusal = refuse_group(host.authorizer(), asked, request.group_id).or_else(|| {
         let mut topics = request.subscribed_topic_names.iter().flatten();
-        topics.any(|topic| !is_topic_permitted(host, asked, topic)).then_some(GroupError::HiddenTopic)
+        topics
+            .any(|topic| !is_topic_permitted(host.authorizer(), asked, topic))
+            .then_some(GroupError::HiddenTopic)
     });
     let owned = |text: Option<&str>| text.map(str::to_owned);
     let mut member = request.member_id.to_owned();

@@ -45,7 +45,7 @@ pub(super) fn kafka_create_partitions(
     let wanted = |topic: &CreatePartitionsTopic<'_>| {
         let wanted = if twice.contains(topic.name) {
             Err(Refused::new(KafkaError::InvalidRequest, "Duplicate topic name."))
-        } else if !is_topic_permitted(host, asked, topic.name) {
+        } else if !is_topic_permitted(host.authorizer(), asked, topic.name) {
             Err(Refused::denied(Kind::Topic))
         } else {
             partitions_wanted(&host.state, topic)

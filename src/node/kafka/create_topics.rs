@@ -30,6 +30,7 @@ use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::dispatch::Flow;
+use crate::host::kafka_settings::KafkaSettings;
 use crate::host::mail::Mail;
 use crate::host::requester::Requester;
 
@@ -64,10 +65,10 @@ pub(super) fn kafka_create_topics(
             Err(Refused::new(KafkaError::PolicyViolation, message))
         } else if twice.contains(topic.name) {
             Err(Refused::new(KafkaError::InvalidRequest, "Duplicate topic name."))
-        } else if !is_topic_permitted(host, asked, topic.name) {
+        } else if !is_topic_permitted(host.authorizer(), asked, topic.name) {
             Err(Refused::new(KafkaError::TopicAuthorizationFailed, "Authorization failed."))
         } else {
-            topic_wanted(host, topic, request.validate_only)
+            topic_wanted(&host.state, &host.kafka, topic, request.validate_only)
         };
         (topic.name.to_owned(), wanted)
     };
@@ -85,24 +86,25 @@ pub(super) fn kafka_create_topics(
 }
 
 fn topic_wanted(
-    host: &ShardHost,
+    state: &ShardState,
+    kafka: &KafkaSettings,
     topic: &CreatableTopic<'_>,
     validate_only: bool,
 ) -> Result<CreateTopic, Refused> {
     if check_name(topic.name).is_err() {
         return Err(Refused::new(KafkaError::InvalidTopic, invalid_name(topic.name)));
     }
-    let nodes = i16::try_from(host.state.catalog.staying().count()).unwrap_or(i16::MAX).max(1);
+    let nodes = i16::try_from(state.catalog.staying().count()).unwrap_or(i16::MAX).max(1);
     let (partitions, replication_factor) = if topic.assignments.is_empty() {
         let partitions = match topic.num_partitions {
-            -1 => host.kafka.partitions,
+            -1 => kafka.partitions,
             partitions => u32::try_from(partitions).unwrap_or(0),
         };
         let default = nodes.min(REPLICATION_FACTOR_DEFAULT.cast_signed());
         let replication_factor = Some(topic.replication_factor).filter(|&factor| factor != -1);
         (partitions, replication_factor.unwrap_or(default))
     } else {
-        (partitions_assigned(&host.state, topic)?, 1)
+        (partitions_assigned(state, topic)?, 1)
     };
     if partitions == 0 {
         let message = "Number of partitions was set to an invalid non-positive value.";
@@ -211,7 +213,8 @@ impl LongList for Told {
             Ok(wanted) => {
                 let decision = self.decisions.next().expect("each command gets a decision");
                 let resource = Resource::topic(&name);
-                let shows_settings = host.judge().grants(&self.from, Operation::DescribeConfigs, resource);
+                let shows_settings =
+                    host.authorizer().judge().grants(&self.from, Operation::DescribeConfigs, resource);
                 decided(name, wanted, decision, shows_settings)
             }
             Err(refused) => failed(name, refused.code, refused.message),

@@ -32,14 +32,14 @@ pub(super) fn kafka_delete_records(
     let request: DeleteRecordsRequest<'_> = asked.decode()?;
     let of = |topic: &DeleteRecordsTopic<'_>| {
         asked_topic(
-            host,
+            host.authorizer(),
             asked,
             topic.name,
             topic.partitions.iter().map(|part| part.partition_index).collect(),
         )
     };
     let mut topics = Topics::new(request.topics.iter().map(of));
-    refuse_led_elsewhere(host, asked.from, &mut topics);
+    refuse_led_elsewhere(&host.state, &host.kafka, asked.from, &mut topics);
     let wanted = request.topics.iter().flat_map(|wanted| {
         let topic = host.state.catalog.by_name(wanted.name);
         wanted.partitions.iter().map(move |part| (topic, part))

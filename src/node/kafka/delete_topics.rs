@@ -22,6 +22,7 @@ use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::views::Authorizer;
 
 /// From this version on, clients understand the error for an exceeded quota (KIP-599).
 const VERSION_OF_QUOTAS: i16 = 5;
@@ -52,7 +53,7 @@ pub(super) fn kafka_delete_topics(
     // A topic that is listed twice gets one response entry.
     let mut answered = BTreeSet::new();
     let topics = topics.iter().filter(|topic| !is_named(topic) || answered.insert(*topic));
-    let wanted = topics.map(|topic| topic_to_delete(host, asked, topic, twice.contains(topic)));
+    let wanted = topics.map(|topic| topic_to_delete(host.authorizer(), asked, topic, twice.contains(topic)));
     let mut deleting = Deleting(wanted.collect());
     let mut mutations = host.mutations(asked.now.mono, asked.from, asked.header.version >= VERSION_OF_QUOTAS);
     let wanted = deleting.0.iter_mut().map(|topic| &mut topic.wanted);
@@ -64,7 +65,7 @@ pub(super) fn kafka_delete_topics(
 }
 
 fn topic_to_delete(
-    host: &ShardHost,
+    authorizer: Authorizer<'_>,
     asked: &Asked<'_>,
     &(name, id): &(Option<&str>, TopicId),
     is_twice: bool,
@@ -72,7 +73,7 @@ fn topic_to_delete(
     let refuse = |code, message: &str| Named {
         name: name.map(str::to_owned),
         id,
-        wanted: Err(unless_known_elsewhere(&host.state, Refused::new(code, message))),
+        wanted: Err(unless_known_elsewhere(authorizer.state, Refused::new(code, message))),
     };
     if is_twice {
         let message = if name.is_some() { "Duplicate topic name." } else { "Duplicate topic id." };
@@ -85,13 +86,13 @@ fn topic_to_delete(
         None if id == NO_TOPIC => {
             return refuse(KafkaError::InvalidRequest, "Neither topic name nor id were specified.");
         }
-        Some(name) => (host.state.catalog.by_name(name), KafkaError::UnknownTopicOrPartition),
-        None => (host.state.catalog.by_id(id), KafkaError::UnknownTopicId),
+        Some(name) => (authorizer.state.catalog.by_name(name), KafkaError::UnknownTopicOrPartition),
+        None => (authorizer.state.catalog.by_id(id), KafkaError::UnknownTopicId),
     };
     if let Some(known) = name.or_else(|| topic.map(|topic| topic.name.as_str())) {
-        let may_delete = is_topic_permitted(host, asked, known);
-        let is_seen = host.judge().allows(asked.from, Operation::Delete, Resource::CLUSTER)
-            || sight(host, asked.from).shows_topic(known);
+        let may_delete = is_topic_permitted(authorizer, asked, known);
+        let is_seen = authorizer.judge().allows(asked.from, Operation::Delete, Resource::CLUSTER)
+            || sight(authorizer, asked.from).shows_topic(known);
         if !is_seen || topic.is_some() && !may_delete {
             let name = name.or_else(|| is_seen.then_some(known)).map(str::to_owned);
             return Named { name, id, wanted: Err(Refused::denied(Kind::Topic)) };

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::vec;
 
+use crate::host::protocol::REQUEST_BYTES_MAX;
 use ringmain_access::permissions;
 use ringmain_coordinators::groups::Allowance;
 use ringmain_metadata::controller::replicas_by_default;
@@ -23,7 +24,7 @@ use super::needs::Needs;
 use super::needs::has_needed;
 use super::settings::kafka_node_id;
 use super::settings_told::{self, DescribedSetting, Kind};
-use super::{Asked, Closing, REQUEST_BYTES_MAX, throttles};
+use super::{Asked, Closing, throttles};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
@@ -88,7 +89,7 @@ impl LongList for Told {
             return false;
         };
         let thing = thing_of(resource.kind, &resource.name);
-        let may = has_needed(host, self.needs, &self.from, &Api::DescribeConfigs, thing);
+        let may = has_needed(host.authorizer(), self.needs, &self.from, &Api::DescribeConfigs, thing);
         let told_settings = if may {
             told_settings(host, &self.from, &resource)
         } else {
@@ -144,10 +145,10 @@ fn told_settings<'a>(
 ) -> Result<Vec<DescribedSetting<'a>>, (KafkaError, String)> {
     let name = resource.name.as_str();
     match resource.kind {
-        TOPIC => match host.topic_named(name) {
+        TOPIC => match host.state.topic_named(name) {
             Some(topic) => {
                 let mut settings = settings_told::of_topic(&topic.configs);
-                settings.retain(|setting| shows_setting(host.judge(), from, name, &setting.key));
+                settings.retain(|setting| shows_setting(host.authorizer().judge(), from, name, &setting.key));
                 Ok(settings)
             }
             None => match host.state.refuse_to_judge() {
@@ -181,24 +182,24 @@ fn told_settings<'a>(
     }
 }
 
-fn started_with(shard_host: &ShardHost, from: &Requester) -> Vec<(&'static str, Kind, Cow<'static, str>)> {
-    let node = kafka_node_id(&shard_host.state).to_string();
-    let Broker { host, port, rack, .. } = this_broker(shard_host, from);
-    let listener = format!("PLAINTEXT://{host}:{port}");
-    let replicas = replicas_by_default(&shard_host.state.catalog);
+fn started_with(host: &ShardHost, from: &Requester) -> Vec<(&'static str, Kind, Cow<'static, str>)> {
+    let node = kafka_node_id(&host.state).to_string();
+    let Broker { host: address, port, rack, .. } = this_broker(&host.state, &host.kafka, from);
+    let listener = format!("PLAINTEXT://{address}:{port}");
+    let replicas = replicas_by_default(&host.state.catalog);
     let mut settings = vec![
         ("advertised.listeners", Kind::List, listener.into()),
-        ("auto.create.topics.enable", Kind::Boolean, shard_host.kafka.auto_create_topics.to_string().into()),
+        ("auto.create.topics.enable", Kind::Boolean, host.kafka.auto_create_topics.to_string().into()),
         ("broker.id", Kind::Int, node.clone().into()),
         ("default.replication.factor", Kind::Int, replicas.to_string().into()),
         ("delete.topic.enable", Kind::Boolean, "true".into()),
         (
             "log.cleaner.backoff.ms",
             Kind::Long,
-            shard_host.state.store.compaction_every().as_millis().to_string().into(),
+            host.state.store.compaction_every().as_millis().to_string().into(),
         ),
         ("node.id", Kind::Int, node.into()),
-        ("num.partitions", Kind::Int, shard_host.kafka.partitions.to_string().into()),
+        ("num.partitions", Kind::Int, host.kafka.partitions.to_string().into()),
         ("process.roles", Kind::List, "broker,controller".into()),
         // Programs identify this broker by this setting; all others match Kafka's.
         ("ringmain.version", Kind::Text, env!("CARGO_PKG_VERSION").into()),
@@ -206,7 +207,7 @@ fn started_with(shard_host: &ShardHost, from: &Requester) -> Vec<(&'static str, 
         (
             "transaction.max.timeout.ms",
             Kind::Int,
-            shard_host.transactions.timeout_max.as_millis().to_string().into(),
+            host.transactions.timeout_max.as_millis().to_string().into(),
         ),
     ];
     settings.extend(rack.map(|rack| ("broker.rack", Kind::Text, rack)));

@@ -122,7 +122,7 @@ pub(super) fn answer_sizes(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::KafkaSettings;
+    use crate::host::kafka_settings::KafkaSettings;
     use crate::kafka::testing::{Client, batch};
 
     #[test]

@@ -32,10 +32,10 @@ pub(super) fn kafka_describe_producers(
     let mut topics = Topics::new(request.topics.iter().map(|topic| {
         let indexes = topic.partition_indexes.iter().copied();
         let indexes = indexes.filter(|&index| answered.insert((topic.name, index)));
-        asked_topic(host, asked, topic.name, indexes.collect())
+        asked_topic(host.authorizer(), asked, topic.name, indexes.collect())
     }));
     // `kafka-transactions find-hanging --broker-id` queries all replicas on a node, including followers.
-    refuse_led_elsewhere_unless(host, asked.from, &mut topics, |id| {
+    refuse_led_elsewhere_unless(&host.state, &host.kafka, asked.from, &mut topics, |id| {
         host.state.catalog.has_copy(host.state.identity.node, id)
     });
     let partitions =

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use ringmain_shard::effect::Effects;
-use ringmain_wire::ids::{Offset, PartitionId, ShardId};
+use ringmain_wire::ids::{PartitionId, ShardId};
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::describe_quorum::{
     DescribeQuorumRequest, DescribeQuorumResponse, Listener, Node, PartitionData, ReplicaState, TopicData,
@@ -41,18 +41,18 @@ pub(super) fn kafka_describe_quorum(
         };
         return Ok(respond(&mut host.clients, asked, &response));
     }
-    let form = asked.keep(Kept::Quorum(brokers(host, asked.from)));
+    let form = asked.keep(Kept::Quorum(brokers(&host.state, &host.kafka, asked.from)));
     Ok(host.stats(asked.from, form, Question::Quorum, &[ShardId(0)], effects))
 }
 
 /// Builds the response from the log state reported by shard 0 and the other nodes.
 pub(super) fn quorum(
-    shard_state: &ShardState,
+    state: &ShardState,
     brokers: &Brokers,
     log: &MetadataLog,
 ) -> DescribeQuorumResponse<'static> {
-    let members = shard_state.nodes_with(PartitionId::METADATA);
-    let (leader, epoch) = shard_state.leader_among(PartitionId::METADATA, &members);
+    let members = state.nodes_with(PartitionId::METADATA);
+    let (leader, epoch) = state.leader_among(PartitionId::METADATA, &members);
     // Without a cluster or without a leader, only the replicas' node ids are reported.
     let unheard = |node| ReplicaStatus { node, in_sync: false, lag: -1 };
     let known = log.replicas.iter().max_by_key(|replicas| replicas.leader_epoch);
@@ -60,7 +60,7 @@ pub(super) fn quorum(
         Some(known) => known.replicas.clone(),
         None => members.iter().copied().map(unheard).collect(),
     };
-    let state = |replica: &ReplicaStatus| ReplicaState {
+    let replica_state = |replica: &ReplicaStatus| ReplicaState {
         replica_id: broker_id(replica.node),
         log_end_offset: if replica.lag < 0 { -1 } else { (log.end.get() - replica.lag).max(0) },
         last_fetch_timestamp: -1,
@@ -68,14 +68,14 @@ pub(super) fn quorum(
         ..Default::default()
     };
     let votes = |replica: &&ReplicaStatus| {
-        members.is_empty() || shard_state.catalog.voters().any(|voter| voter.node == replica.node)
+        members.is_empty() || state.catalog.voters().any(|voter| voter.node == replica.node)
     };
     let partition = PartitionData {
         leader_id: leader.map_or(-1, broker_id),
         leader_epoch: known.map_or(epoch, |known| known.leader_epoch).get(),
         high_watermark: log.high_watermark.get(),
-        current_voters: replicas.iter().filter(votes).map(state).collect(),
-        observers: replicas.iter().filter(|replica| !votes(replica)).map(state).collect(),
+        current_voters: replicas.iter().filter(votes).map(replica_state).collect(),
+        observers: replicas.iter().filter(|replica| !votes(replica)).map(replica_state).collect(),
         ..Default::default()
     };
     let listener = |broker: &Broker| Listener {
@@ -89,14 +89,6 @@ pub(super) fn quorum(
         nodes: brokers.iter().map(node).collect(),
         ..Default::default()
     }
-}
-
-/// Returns the state of the metadata log. Runs on shard 0.
-pub(crate) fn metadata_log(state: &ShardState) -> MetadataLog {
-    let log = state.store.partition(PartitionId::METADATA);
-    let (end, high_watermark) =
-        log.map_or((Offset::ZERO, Offset::ZERO), |log| (log.end(), log.high_watermark()));
-    MetadataLog { end, high_watermark, replicas: state.replicas_here(PartitionId::METADATA.topic) }
 }
 
 #[cfg(test)]

@@ -51,8 +51,12 @@ pub(super) fn kafka_describe_topic_partitions(
     };
     let names = request.topics.iter().map(|topic| topic.name).filter(|&name| name >= first_name);
     let names: Option<BTreeSet<String>> = (!is_for_all).then(|| names.map(str::to_owned).collect());
-    let denied =
-        names.iter().flatten().filter(|name| !is_topic_permitted(host, asked, name)).cloned().collect();
+    let denied = names
+        .iter()
+        .flatten()
+        .filter(|name| !is_topic_permitted(host.authorizer(), asked, name))
+        .cloned()
+        .collect();
     let partitions_left = u32::try_from(request.response_partition_limit).unwrap_or(0);
     let told = Told {
         from: asked.from.clone(),
@@ -62,7 +66,7 @@ pub(super) fn kafka_describe_topic_partitions(
         walk: TopicWalk::from(first_name.to_owned()),
         partitions_left: partitions_left.clamp(1, PARTITIONS_MAX),
         next: None,
-        brokers: brokers(host, asked.from),
+        brokers: brokers(&host.state, &host.kafka, asked.from),
     };
     Ok(respond_with_list(host, asked, told))
 }
@@ -116,7 +120,7 @@ impl LongList for Told {
         };
         let Some(name) = name else { return false };
         left.spend(1);
-        let sight = sight(host, &self.from);
+        let sight = sight(host.authorizer(), &self.from);
         if self.names.is_none() && !sight.shows_topic(&name) {
             return true;
         }
@@ -130,7 +134,7 @@ impl LongList for Told {
             return true;
         }
         let topic_authorized_operations = sight.operations(Resource::topic(&name));
-        let Some(topic) = host.topic_named(&name) else {
+        let Some(topic) = host.state.topic_named(&name) else {
             told.push(&DescribeTopicPartitionsResponseTopic {
                 error_code: missing_topic(host, &name, None),
                 name: Some(Cow::Owned(name)),

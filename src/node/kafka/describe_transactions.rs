@@ -31,7 +31,7 @@ pub(super) fn kafka_describe_transactions(
     let (mut kept, mut questions) = (Vec::new(), Vec::new());
     for id in ids {
         kept.push(id.to_owned());
-        questions.push(if is_permitted(host, asked, Resource::transactional_id(id)) {
+        questions.push(if is_permitted(host.authorizer(), asked, Resource::transactional_id(id)) {
             host.address(Reach::Node, id, Wish::Describe)
         } else {
             Err(Answer::Described(Vec::new()))

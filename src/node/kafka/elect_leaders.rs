@@ -22,7 +22,7 @@ use super::respond;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::audit::{Outcome, PendingChange};
-use crate::host::components::ShardState;
+use crate::host::components::{Clients, ShardState};
 use crate::host::connection::AnswerKey;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
@@ -34,7 +34,7 @@ const ELECTED_WITHIN: Duration = Duration::from_secs(3);
 
 /// A request that is waiting for leadership to move.
 #[derive(Debug)]
-pub(crate) struct Electing {
+pub(super) struct Electing {
     key: AnswerKey,
     form: Form,
     outcomes: Outcomes,
@@ -50,7 +50,7 @@ fn awaited(outcomes: &Outcomes) -> impl Iterator<Item = PartitionId> {
 }
 
 /// Rejects an unauthorized request with an error for each partition, because version 0 has no top-level error code.
-pub(super) fn refuse(host: &mut ShardHost, asked: &Asked<'_>) -> Result<Flow, Closing> {
+pub(super) fn refuse(clients: &mut Clients, asked: &Asked<'_>) -> Result<Flow, Closing> {
     let request: ElectLeadersRequest<'_> = asked.decode()?;
     let Refused { code, message } = Refused::denied(Kind::Cluster);
     let refused = |&partition_id: &i32| PartitionResult {
@@ -65,7 +65,7 @@ pub(super) fn refuse(host: &mut ShardHost, asked: &Asked<'_>) -> Result<Flow, Cl
     });
     let replica_election_results = results.collect();
     let response = ElectLeadersResponse { error_code: code, replica_election_results, ..Default::default() };
-    Ok(respond(&mut host.clients, asked, &response))
+    Ok(respond(clients, asked, &response))
 }
 
 pub(super) fn kafka_elect_leaders(
@@ -110,7 +110,7 @@ pub(super) fn kafka_elect_leaders(
         let names = partitions.iter().map(|&id| host.state.catalog.name_of(id));
         Some(Description::list("preferred leaders elected".to_owned(), names))
     });
-    host.state.growth.electing.push(Electing {
+    host.kafka_work.electing.push(Electing {
         key,
         form,
         outcomes,
@@ -123,10 +123,10 @@ pub(super) fn kafka_elect_leaders(
 
 /// Responds to waiting requests once their preferred replicas lead or their timeout has expired.
 pub(crate) fn poll_electing(host: &mut ShardHost, now: Mono) {
-    for electing in core::mem::take(&mut host.state.growth.electing) {
+    for electing in core::mem::take(&mut host.kafka_work.electing) {
         let is_waiting = awaited(&electing.outcomes).any(|id| !is_led_by_first(&host.state, id));
         if is_waiting && now < electing.until && host.life.is_serving() {
-            host.state.growth.electing.push(electing);
+            host.kafka_work.electing.push(electing);
         } else {
             // A leader that has not handed over yet may still do so.
             let outcome =

@@ -25,8 +25,8 @@ pub(super) fn kafka_end_txn(
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let EndTxnRequest { transactional_id: id, producer_id, producer_epoch, committed } = asked.decode()?;
-    check_versions(host, asked)?;
-    if !may_transact(host, asked, id) {
+    check_versions(&host.state, &host.clients, asked)?;
+    if !may_transact(host.authorizer(), asked, id) {
         return Ok(respond(
             &mut host.clients,
             asked,

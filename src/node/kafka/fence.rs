@@ -24,7 +24,10 @@ pub(super) fn fence_kafka(
     host.state.note_request_time(now);
     // These APIs direct a client to other brokers. Without a lease they create no topic and list none that may have been deleted.
     let is_about_brokers = matches!(api, Api::Metadata | Api::DescribeCluster | Api::DescribeQuorum);
-    if !host.is_fenced() || api == Api::ApiVersions || is_about_brokers && host.judge().is_without_logins() {
+    if !host.authorizer().is_fenced()
+        || api == Api::ApiVersions
+        || is_about_brokers && host.authorizer().judge().is_without_logins()
+    {
         return Ok(false);
     }
     host.state.must_wait_for_names(now, from.connection).then_some(true).ok_or(Closing::Fenced)

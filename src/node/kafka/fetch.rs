@@ -43,7 +43,7 @@ pub(super) fn kafka_fetch(
     asked: &Asked<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    if !host.may_fetch(asked.from.connection) {
+    if !host.clients.may_fetch(asked.from.connection) {
         return Ok(Flow::Wait);
     }
     let request: KafkaRequest<'_> = asked.decode()?;
@@ -63,13 +63,13 @@ pub(super) fn kafka_fetch(
     let of = |topic: &FetchTopic<'_>| {
         let partitions = topic.partitions.iter().map(|part| part.partition).collect();
         if asked.header.version >= VERSION_WITH_IDS {
-            asked_topic_id(host, asked, topic.topic_id, partitions)
+            asked_topic_id(host.authorizer(), asked, topic.topic_id, partitions)
         } else {
-            asked_topic(host, asked, topic.topic, partitions)
+            asked_topic(host.authorizer(), asked, topic.topic, partitions)
         }
     };
     let mut topics = Topics::new(request.topics.iter().map(of));
-    refuse_led_elsewhere_unless(host, asked.from, &mut topics, |id| {
+    refuse_led_elsewhere_unless(&host.state, &host.kafka, asked.from, &mut topics, |id| {
         is_near(&host.state, id, request.rack_id)
     });
     let parts = topics.iter().zip(&request.topics).flat_map(|(topic, wanted)| {

@@ -17,6 +17,7 @@ use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::views::Authorizer;
 
 /// From this version on, a request may name several groups.
 const VERSION_OF_MANY: i16 = 4;
@@ -25,14 +26,14 @@ const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
 pub(super) fn kafka_find_coordinator(
-    shard_host: &mut ShardHost,
+    host: &mut ShardHost,
     asked: &Asked<'_>,
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: FindCoordinatorRequest<'_> = asked.decode()?;
-    let brokers = brokers(shard_host, asked.from);
+    let brokers = brokers(&host.state, &host.kafka, asked.from);
     let mut is_unknown = false;
-    let mut find = |key: &str| match coordinator(shard_host, asked, request.key_type, key, &brokers) {
+    let mut find = |key: &str| match coordinator(host.authorizer(), asked, request.key_type, key, &brokers) {
         Ok(Broker { id, host, port, .. }) => (*id, host.clone(), *port, KafkaError::None),
         Err(code) => {
             is_unknown |= code == KafkaError::CoordinatorNotAvailable;
@@ -51,43 +52,45 @@ pub(super) fn kafka_find_coordinator(
         let (node_id, host, port, error_code) = find(request.key);
         FindCoordinatorResponse { error_code, node_id, host, port, ..Default::default() }
     };
-    if is_unknown && request.key_type == GROUP && shard_host.state.cluster.is_some() {
+    if is_unknown && request.key_type == GROUP && host.state.cluster.is_some() {
         // The coordinator is only known once the offsets topic exists.
-        shard_host.groups.want_topic();
+        host.groups.want_topic();
     }
-    if is_unknown && request.key_type == TRANSACTION && shard_host.state.coordinating("").is_none() {
-        shard_host.want_transactions_topic();
+    if is_unknown && request.key_type == TRANSACTION && host.state.coordinating("").is_none() {
+        host.want_transactions_topic();
     }
-    Ok(respond(&mut shard_host.clients, asked, &response))
+    Ok(respond(&mut host.clients, asked, &response))
 }
 
 fn coordinator<'a>(
-    host: &ShardHost,
+    authorizer: Authorizer<'_>,
     asked: &Asked<'_>,
     key_type: i8,
     key: &str,
     brokers: &'a Brokers,
 ) -> Result<&'a Broker, KafkaError> {
-    let this = || brokers.of(host.state.identity.node).ok_or(KafkaError::CoordinatorNotAvailable);
+    let this = || brokers.of(authorizer.state.identity.node).ok_or(KafkaError::CoordinatorNotAvailable);
     match key_type {
-        GROUP if !is_permitted(host, asked, Resource::group(key)) => {
+        GROUP if !is_permitted(authorizer, asked, Resource::group(key)) => {
             Err(KafkaError::GroupAuthorizationFailed)
         }
-        TRANSACTION if !is_permitted(host, asked, Resource::transactional_id(key)) => {
+        TRANSACTION if !is_permitted(authorizer, asked, Resource::transactional_id(key)) => {
             Err(KafkaError::TransactionalIdAuthorizationFailed)
         }
-        GROUP | TRANSACTION if host.state.cluster.is_none() => this(),
+        GROUP | TRANSACTION if authorizer.state.cluster.is_none() => this(),
         GROUP => {
-            let topic = host.state.catalog.by_name(OFFSETS_TOPIC);
+            let topic = authorizer.state.catalog.by_name(OFFSETS_TOPIC);
             let leader = topic.and_then(|topic| {
                 let index = PartitionIndex(partition_of(key, topic.partitions));
-                host.state.known_leader(PartitionId::new(topic.id, index)).0
+                authorizer.state.known_leader(PartitionId::new(topic.id, index)).0
             });
             leader.and_then(|node| brokers.of(node)).ok_or(KafkaError::CoordinatorNotAvailable)
         }
         TRANSACTION => {
-            let leader =
-                host.state.coordinating(key).and_then(|partition| host.state.known_leader(partition).0);
+            let leader = authorizer
+                .state
+                .coordinating(key)
+                .and_then(|partition| authorizer.state.known_leader(partition).0);
             leader.and_then(|node| brokers.of(node)).ok_or(KafkaError::CoordinatorNotAvailable)
         }
         _ => Err(KafkaError::InvalidRequest),

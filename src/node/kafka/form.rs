@@ -191,7 +191,7 @@ pub(crate) fn answer_kafka_decisions(
     let Form { version, correlation_id, kept } = form;
     let kept = match kept {
         Kept::Metadata(wanted) => {
-            let told = metadata_told::Told::new(host, *wanted, decisions);
+            let told = metadata_told::Told::new(&host.state, &host.kafka, *wanted, decisions);
             return answer_list(host, key, version, correlation_id, told);
         }
         Kept::CreateTopics(creating) => {

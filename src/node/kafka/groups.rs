@@ -18,6 +18,7 @@ use super::{
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::views::Authorizer;
 
 /// The partitions named in a request, by topic, in request order.
 #[derive(Debug, Default)]
@@ -71,13 +72,13 @@ pub(super) fn kafka_ask_group(
     request: Request,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let refusal = request.group().and_then(|group| refuse_group(host, asked, group));
+    let refusal = request.group().and_then(|group| refuse_group(host.authorizer(), asked, group));
     kafka_ask_unless(host, refusal, asked, kept, request, effects)
 }
 
 /// Returns an error if the client is not authorized for the group.
-pub(super) fn refuse_group(host: &ShardHost, asked: &Asked<'_>, group: &str) -> Option<GroupError> {
-    (!is_permitted(host, asked, Resource::group(group))).then_some(GroupError::NotPermitted)
+pub(super) fn refuse_group(authorizer: Authorizer<'_>, asked: &Asked<'_>, group: &str) -> Option<GroupError> {
+    (!is_permitted(authorizer, asked, Resource::group(group))).then_some(GroupError::NotPermitted)
 }
 
 /// The same as [`kafka_ask_group`](kafka_ask_group) where it is known whether the client may ask.
@@ -92,7 +93,7 @@ pub(super) fn kafka_ask_unless(
     let Some(refusal) = refusal else {
         return Ok(host.ask_group(asked.now, asked.from, asked.keep(kept), request, None, effects));
     };
-    let bytes = asked.form(kept).group_answer(request.refuse(refusal), sight(host, asked.from));
+    let bytes = asked.form(kept).group_answer(request.refuse(refusal), sight(host.authorizer(), asked.from));
     host.clients.answer_at_once(asked.from.connection, bytes);
     Ok(Flow::Next)
 }

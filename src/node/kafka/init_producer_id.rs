@@ -33,8 +33,8 @@ pub(super) fn kafka_init_producer_id(
 ) -> Result<Flow, Closing> {
     let request: InitProducerIdRequest<'_> = asked.decode()?;
     if let Some(id) = request.transactional_id {
-        check_versions(host, asked)?;
-        if !may_transact(host, asked, id) {
+        check_versions(&host.state, &host.clients, asked)?;
+        if !may_transact(host.authorizer(), asked, id) {
             return Ok(respond(
                 &mut host.clients,
                 asked,
@@ -50,7 +50,7 @@ pub(super) fn kafka_init_producer_id(
         let question = host.address(Reach::Node, id, Wish::Init { timeout_ms, held });
         return Ok(kafka_ask_transaction(host, asked, Kept::ProducerId, question));
     }
-    if !host.permits_producer(asked.from, &asked.header.api) {
+    if !host.authorizer().permits_producer(asked.from, &asked.header.api) {
         let error_code = KafkaError::ClusterAuthorizationFailed;
         return Ok(respond(
             &mut host.clients,

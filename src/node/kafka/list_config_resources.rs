@@ -49,7 +49,7 @@ pub(super) fn kafka_list_config_resources(
     }
     let mut others = Vec::new();
     if is_wanted(BROKER) {
-        let brokers = brokers(host, asked.from);
+        let brokers = brokers(&host.state, &host.kafka, asked.from);
         others.extend(brokers.iter().map(|broker| resource(broker.id.to_string().into(), BROKER)));
     }
     if is_wanted(GROUP) {

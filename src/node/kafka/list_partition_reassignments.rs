@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringmain_shard::effect::Effects;
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::list_partition_reassignments::{
@@ -14,21 +13,19 @@ use ringmain_wire::kafka::list_partition_reassignments::{
 use super::brokers::broker_id;
 use super::respond;
 use super::{Asked, Closing};
-use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
-use crate::host::mail::Mail;
+use crate::host::views::RequestContext;
 
 pub(super) fn kafka_list_partition_reassignments(
-    host: &mut ShardHost,
+    context: &mut RequestContext<'_>,
     asked: &Asked<'_>,
-    _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: ListPartitionReassignmentsRequest<'_> = asked.decode()?;
-    if host.state.refuse_to_list().is_some() {
+    if context.state.refuse_to_list().is_some() {
         // A tool that received an empty list would remove the throttles.
         let error_code = KafkaError::NotController;
         return Ok(respond(
-            &mut host.clients,
+            context.clients,
             asked,
             &ListPartitionReassignmentsResponse { error_code, ..Default::default() },
         ));
@@ -40,8 +37,8 @@ pub(super) fn kafka_list_partition_reassignments(
             .collect()
     });
     let mut topics: BTreeMap<&str, Vec<OngoingPartitionReassignment>> = BTreeMap::new();
-    for &id in host.state.catalog.layout().moving() {
-        let Some(topic) = host.state.catalog.topic_of(id) else { continue };
+    for &id in context.state.catalog.layout().moving() {
+        let Some(topic) = context.state.catalog.topic_of(id) else { continue };
         let (name, partition_index) = (topic.name.as_str(), id.index.get().cast_signed());
         if wanted.as_ref().is_some_and(|wanted| !wanted.contains(&(name, partition_index))) {
             continue;
@@ -62,9 +59,5 @@ pub(super) fn kafka_list_partition_reassignments(
         partitions,
     };
     let topics = topics.into_iter().map(topic).collect();
-    Ok(respond(
-        &mut host.clients,
-        asked,
-        &ListPartitionReassignmentsResponse { topics, ..Default::default() },
-    ))
+    Ok(respond(context.clients, asked, &ListPartitionReassignmentsResponse { topics, ..Default::default() }))
 }

@@ -20,6 +20,7 @@ use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::views::Authorizer;
 
 pub(super) fn kafka_metadata(
     host: &mut ShardHost,
@@ -47,13 +48,16 @@ pub(super) fn kafka_metadata(
                 _ => drop(by.ids.insert(topic.topic_id)),
             }
         }
-        wanted.denied = take_denied(host, asked, &mut by);
-        if host.kafka.auto_create_topics && request.allow_auto_topic_creation && !host.is_fenced() {
-            wanted.denied.names.extend(take_not_to_create(host, asked, &mut by));
+        wanted.denied = take_denied(host.authorizer(), asked, &mut by);
+        if host.kafka.auto_create_topics
+            && request.allow_auto_topic_creation
+            && !host.authorizer().is_fenced()
+        {
+            wanted.denied.names.extend(take_not_to_create(host.authorizer(), asked, &mut by));
             let missing = by.names.iter().filter(|name| host.state.catalog.by_name(name).is_none());
             let (own, others): (Vec<_>, Vec<_>) = missing.partition(|name| is_internal(name));
             // If this node may not know all topics yet, no topic was denied above, so check the ACLs here.
-            let judge = host.judge();
+            let judge = host.authorizer().judge();
             let may_create = |resource: Resource<'_>| judge.grants(asked.from, Operation::Create, resource);
             let may_create_any = may_create(Resource::CLUSTER);
             let is_made = |name: &&String| {
@@ -94,25 +98,33 @@ pub(super) fn kafka_metadata(
 }
 
 /// Removes and returns the topics that the client is not authorized to describe.
-fn take_denied(host: &ShardHost, asked: &Asked<'_>, topics: &mut Topics) -> Topics {
+fn take_denied(authorizer: Authorizer<'_>, asked: &Asked<'_>, topics: &mut Topics) -> Topics {
     let is_hidden = |id: &TopicId| {
-        host.state.catalog.by_id(*id).is_some_and(|topic| !is_topic_permitted(host, asked, &topic.name))
+        authorizer
+            .state
+            .catalog
+            .by_id(*id)
+            .is_some_and(|topic| !is_topic_permitted(authorizer, asked, &topic.name))
     };
     Topics {
-        names: topics.names.extract_if(.., |name| !is_topic_permitted(host, asked, name)).collect(),
+        names: topics.names.extract_if(.., |name| !is_topic_permitted(authorizer, asked, name)).collect(),
         ids: topics.ids.extract_if(.., |id| is_hidden(id)).collect(),
     }
 }
 
 /// Removes and returns the missing topics that the client is not authorized to create.
-fn take_not_to_create(host: &ShardHost, asked: &Asked<'_>, topics: &mut Topics) -> BTreeSet<String> {
+fn take_not_to_create(
+    authorizer: Authorizer<'_>,
+    asked: &Asked<'_>,
+    topics: &mut Topics,
+) -> BTreeSet<String> {
     // Other nodes may know a topic that is missing here. The client will retry.
-    if host.state.may_lack_topics() {
+    if authorizer.state.may_lack_topics() {
         return BTreeSet::new();
     }
     let is_refused = |name: &String| {
-        let is_missing = host.state.catalog.by_name(name).is_none();
-        is_missing && !host.permits_topic(asked.from, &asked.header.api, name)
+        let is_missing = authorizer.state.catalog.by_name(name).is_none();
+        is_missing && !authorizer.permits_topic(asked.from, &asked.header.api, name)
     };
     topics.names.extract_if(.., |name| is_refused(name)).collect()
 }
@@ -164,9 +176,9 @@ mod tests {
     use super::*;
     use crate::cluster::Cluster;
     use crate::cluster::testing::grant_lease;
+    use crate::host::kafka_settings::KafkaSettings;
     use crate::host::requester::Requester;
     use crate::host::testing::{TestNode, config};
-    use crate::kafka::KafkaSettings;
     use crate::kafka::describe_configs::TOPIC;
     use crate::kafka::long_lists::LongList;
     use crate::kafka::metadata_told::Told;
@@ -334,7 +346,7 @@ mod tests {
             cluster_operations: false,
             created: Vec::new(),
         };
-        let mut list = Told::new(host, wanted, Vec::new());
+        let mut list = Told::new(&host.state, &host.kafka, wanted, Vec::new());
         let mut told = Written::new(Api::Metadata, 12);
         while list.tell_next(host, &mut told, &mut Allowance::new(1)) {}
         list.answer(host, told).brokers.iter().map(|broker| broker.node_id).collect()

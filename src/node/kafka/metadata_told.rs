@@ -28,7 +28,10 @@ use super::sight::sight;
 use super::topics::{DENIED, NO_TOPIC};
 use crate::cluster::knowledge::Knowledge;
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
+use crate::host::kafka_settings::KafkaSettings;
 use crate::host::requester::Requester;
+use crate::host::views::Authorizer;
 
 /// What a Metadata request asks for.
 #[derive(Debug)]
@@ -92,14 +95,19 @@ enum Left {
 
 impl Told {
     /// Starts the response, once the missing topics have been created or their creation has failed.
-    pub(super) fn new(host: &ShardHost, wanted: Wanted, decisions: Vec<Decision>) -> Self {
+    pub(super) fn new(
+        state: &ShardState,
+        kafka: &KafkaSettings,
+        wanted: Wanted,
+        decisions: Vec<Decision>,
+    ) -> Self {
         let refused = wanted.created.into_iter().zip(decisions);
         Self {
             left: wanted.topics.map_or(Left::All(TopicWalk::new()), Left::These),
             topic_operations: wanted.topic_operations,
             cluster_operations: wanted.cluster_operations,
             refused: refused.filter_map(|(name, decision)| Some((name, decision.err()?.reason))).collect(),
-            brokers: brokers(host, &wanted.from),
+            brokers: brokers(state, kafka, &wanted.from),
             denied: wanted.denied,
             from: wanted.from,
             leads_any: false,
@@ -111,13 +119,13 @@ impl Told {
         Some(match &mut self.left {
             Left::All(walk) => {
                 let topic = walk.next(&host.state.catalog)?;
-                let is_shown = sight(host, &self.from).shows_topic(&topic.name);
-                is_shown.then(|| self.tell_named(host, topic))
+                let is_shown = sight(host.authorizer(), &self.from).shows_topic(&topic.name);
+                is_shown.then(|| self.tell_named(host.authorizer(), topic))
             }
             Left::These(Topics { names, ids }) => Some(if let Some(name) = names.pop_first() {
                 self.by_name(host, name)
             } else if let Some(id) = ids.pop_first() {
-                self.by_id(host, id)
+                self.by_id(host.authorizer(), id)
             } else {
                 self.denied.pop_denied()?
             }),
@@ -125,17 +133,17 @@ impl Told {
     }
 
     /// Returns the client's authorized operations on a topic, if it requested them.
-    fn operations(&self, host: &ShardHost, name: &str) -> i32 {
+    fn operations(&self, authorizer: Authorizer<'_>, name: &str) -> i32 {
         if self.topic_operations {
-            sight(host, &self.from).operations(Resource::topic(name))
+            sight(authorizer, &self.from).operations(Resource::topic(name))
         } else {
             i32::MIN
         }
     }
 
-    fn tell<'a>(&mut self, host: &ShardHost, topic: &'a Topic) -> MetadataResponseTopic<'a> {
+    fn tell<'a>(&mut self, authorizer: Authorizer<'_>, topic: &'a Topic) -> MetadataResponseTopic<'a> {
         let partition = |id: PartitionId| {
-            let place = place_of(&host.state, topic, id, &self.brokers);
+            let place = place_of(authorizer.state, topic, id, &self.brokers);
             MetadataResponsePartition {
                 error_code: place.error(),
                 partition_index: id.index.get().cast_signed(),
@@ -147,47 +155,47 @@ impl Told {
             }
         };
         let partitions: Vec<_> = topic.partition_ids().map(partition).collect();
-        let this = kafka_node_id(&host.state);
+        let this = kafka_node_id(authorizer.state);
         self.leads_any |= partitions.iter().any(|partition| partition.leader_id == this);
         MetadataResponseTopic {
             name: Some(Cow::Borrowed(&topic.name)),
             topic_id: topic.id,
             is_internal: topic.is_internal(),
             partitions,
-            topic_authorized_operations: self.operations(host, &topic.name),
+            topic_authorized_operations: self.operations(authorizer, &topic.name),
             ..Default::default()
         }
     }
 
-    fn tell_named<'a>(&mut self, host: &ShardHost, topic: &'a Topic) -> MetadataResponseTopic<'a> {
-        let told = self.tell(host, topic);
-        match host.state.knowledge() {
+    fn tell_named<'a>(&mut self, authorizer: Authorizer<'_>, topic: &'a Topic) -> MetadataResponseTopic<'a> {
+        let told = self.tell(authorizer, topic);
+        match authorizer.state.knowledge() {
             Knowledge::Recent => told,
             knowledge => without_id(told, knowledge, matches!(self.left, Left::All(_))),
         }
     }
 
     fn by_name<'a>(&mut self, host: &'a ShardHost, name: String) -> MetadataResponseTopic<'a> {
-        if let Some(topic) = host.topic_named(&name) {
-            return self.tell_named(host, topic);
+        if let Some(topic) = host.state.topic_named(&name) {
+            return self.tell_named(host.authorizer(), topic);
         }
-        self.note_untold(host, host.state.catalog.by_name(&name));
+        self.note_untold(&host.state, host.state.catalog.by_name(&name));
         MetadataResponseTopic {
             error_code: missing_topic(host, &name, self.refused.get(&name).copied()),
-            topic_authorized_operations: self.operations(host, &name),
+            topic_authorized_operations: self.operations(host.authorizer(), &name),
             name: Some(Cow::Owned(name)),
             topic_id: NO_TOPIC,
             ..Default::default()
         }
     }
 
-    fn by_id<'a>(&mut self, host: &'a ShardHost, id: TopicId) -> MetadataResponseTopic<'a> {
-        let topic = host.state.catalog.by_id(id);
-        if let Some(topic) = topic.filter(|_| !host.state.knowledge().is_stale()) {
-            return self.tell(host, topic);
+    fn by_id<'a>(&mut self, authorizer: Authorizer<'a>, id: TopicId) -> MetadataResponseTopic<'a> {
+        let topic = authorizer.state.catalog.by_id(id);
+        if let Some(topic) = topic.filter(|_| !authorizer.state.knowledge().is_stale()) {
+            return self.tell(authorizer, topic);
         }
-        self.note_untold(host, topic);
-        let unknown = if host.state.may_lack_topics() {
+        self.note_untold(authorizer.state, topic);
+        let unknown = if authorizer.state.may_lack_topics() {
             KafkaError::LeaderNotAvailable
         } else {
             KafkaError::UnknownTopicId
@@ -196,10 +204,10 @@ impl Told {
     }
 
     /// Updates `leads_any` for a topic that is not described because it may have been deleted.
-    fn note_untold(&mut self, host: &ShardHost, topic: Option<&Topic>) {
-        let here = Some(host.state.identity.node);
+    fn note_untold(&mut self, state: &ShardState, topic: Option<&Topic>) {
+        let here = Some(state.identity.node);
         let mut partitions = topic.into_iter().flat_map(Topic::partition_ids);
-        self.leads_any = self.leads_any || partitions.any(|id| host.state.known_leader(id).0 == here);
+        self.leads_any = self.leads_any || partitions.any(|id| state.known_leader(id).0 == here);
     }
 }
 
@@ -238,7 +246,7 @@ impl LongList for Told {
             controller_id: if others.is_some() { -1 } else { controller_id(&host.state, &self.brokers) },
             topics: Elements::Written(told),
             cluster_authorized_operations: if self.cluster_operations {
-                sight(host, &self.from).cluster_operations()
+                sight(host.authorizer(), &self.from).cluster_operations()
             } else {
                 i32::MIN
             },

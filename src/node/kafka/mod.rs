@@ -25,10 +25,9 @@ mod describe_configs;
 mod describe_groups;
 mod describe_log_dirs;
 mod describe_producers;
-pub(crate) mod describe_quorum;
+mod describe_quorum;
 mod describe_topic_partitions;
 mod describe_transactions;
-mod disk_room;
 pub(crate) mod elect_leaders;
 mod end_txn;
 mod errors;
@@ -103,19 +102,24 @@ use crate::kafka::api_versions::refuse_version;
 use crate::kafka::fence::fence_kafka;
 use crate::kafka::needs::is_permitted;
 use crate::kafka::sasl::handle_bare_sasl;
+use elect_leaders::Electing;
 use needs::Needs;
+use portions::Portions;
+use sought::Seeking;
 
-pub use disk_room::DiskRoom;
-pub(crate) use elect_leaders::Electing;
+pub use crate::host::disk_room::DiskRoom;
+pub use crate::host::kafka_settings::KafkaSettings;
 pub(crate) use form::Form;
-pub(crate) use portions::Portions;
-pub use settings::KafkaSettings;
 pub(crate) use sight::Sight;
-pub(crate) use sought::Seeking;
 
-/// Maximum request size in bytes, excluding the size prefix (`socket.request.max.bytes`). This is Kafka's default, which clients rely on.
-/// Only produce requests may exceed the native frame limit.
-pub(crate) const REQUEST_BYTES_MAX: u32 = 100 * 1024 * 1024;
+/// Kafka requests that are handled over several iterations of the event loop.
+#[derive(Debug, Default)]
+pub(crate) struct KafkaWork {
+    pub(crate) portions: Portions,
+    pub(crate) seeking: Seeking,
+    /// Kafka clients that wait for the leader elections they requested.
+    electing: Vec<Electing>,
+}
 
 /// A Kafka request that is being processed.
 struct Asked<'a> {
@@ -223,7 +227,7 @@ fn handle_kafka_frame(
 ) -> Result<Flow, Closing> {
     let connection = host.clients.connections.get(&from.connection);
     if connection.is_some_and(|connection| connection.admission.speaks_bare_sasl) {
-        return Ok(handle_bare_sasl(host, now.mono, from, frame, effects));
+        return Ok(handle_bare_sasl(&mut host.context(), now.mono, from, frame, effects));
     }
     let is_stranger = connection.is_some_and(|connection| connection.phase() == Phase::LoggingIn);
     let is_over = connection.is_some_and(|connection| connection.admission.is_over(connection.arrived()));
@@ -256,7 +260,9 @@ fn handle_kafka_frame(
         return refuse_version(&mut host.clients, &asked, row);
     }
     match row.needs {
-        Needs::Cluster(_, refuse) if !is_permitted(host, &asked, Resource::CLUSTER) => refuse(host, &asked),
+        Needs::Cluster(_, refuse) if !is_permitted(host.authorizer(), &asked, Resource::CLUSTER) => {
+            refuse(&mut host.clients, &asked)
+        }
         _ => (row.handle)(host, &asked, effects),
     }
 }

@@ -15,12 +15,13 @@ use ringmain_wire::kafka::{Api, ErrorCode as KafkaError};
 
 use super::respond;
 use super::{Asked, Closing};
-use crate::host::ShardHost;
+use crate::host::components::Clients;
 use crate::host::dispatch::Flow;
 use crate::host::requester::Requester;
+use crate::host::views::Authorizer;
 
 /// Responds to a client that is not authorized to use an API at all.
-pub(super) type Refuse = fn(&mut ShardHost, &Asked<'_>) -> Result<Flow, Closing>;
+pub(super) type Refuse = fn(&mut Clients, &Asked<'_>) -> Result<Flow, Closing>;
 
 /// The ACLs that an API requires.
 #[derive(Clone, Copy, Debug)]
@@ -73,19 +74,19 @@ impl Needs {
 }
 
 /// Returns whether the client is authorized to make this request on `resource`.
-pub(super) fn is_permitted(host: &ShardHost, asked: &Asked<'_>, resource: Resource<'_>) -> bool {
-    has_needed(host, asked.needs, asked.from, &asked.header.api, resource)
+pub(super) fn is_permitted(authorizer: Authorizer<'_>, asked: &Asked<'_>, resource: Resource<'_>) -> bool {
+    has_needed(authorizer, asked.needs, asked.from, &asked.header.api, resource)
 }
 
 /// Like `is_permitted`, for a request that was received earlier.
 pub(super) fn has_needed(
-    host: &ShardHost,
+    authorizer: Authorizer<'_>,
     needs: Needs,
     from: &Requester,
     api: &Api,
     resource: Resource<'_>,
 ) -> bool {
-    let judge = host.judge();
+    let judge = authorizer.judge();
     if judge.is_open() {
         return true;
     }
@@ -95,21 +96,21 @@ pub(super) fn has_needed(
     {
         return true;
     }
-    needs.of(resource.kind).is_some_and(|operation| host.permits(from, api, operation, resource))
+    needs.of(resource.kind).is_some_and(|operation| authorizer.permits(from, api, operation, resource))
 }
 
 /// Returns whether the client is authorized to make this request on the topic `name`.
-pub(super) fn is_topic_permitted(host: &ShardHost, asked: &Asked<'_>, name: &str) -> bool {
-    is_permitted(host, asked, Resource::topic(name))
+pub(super) fn is_topic_permitted(authorizer: Authorizer<'_>, asked: &Asked<'_>, name: &str) -> bool {
+    is_permitted(authorizer, asked, Resource::topic(name))
 }
 
 /// Defines functions that respond with nothing but an authorization error.
 macro_rules! refuse_with {
     ($($refuse:ident: $response:ident,)+) => {
         $(
-            pub(super) fn $refuse(host: &mut ShardHost, asked: &Asked<'_>) -> Result<Flow, Closing> {
+            pub(super) fn $refuse(clients: &mut Clients, asked: &Asked<'_>) -> Result<Flow, Closing> {
                 let error_code = KafkaError::ClusterAuthorizationFailed;
-                Ok(respond(&mut host.clients, asked, &$response { error_code, ..Default::default() }))
+                Ok(respond(clients, asked, &$response { error_code, ..Default::default() }))
             }
         )+
     };

@@ -27,12 +27,12 @@ pub(super) fn kafka_offset_commit(
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: OffsetCommitRequest<'_> = asked.decode()?;
-    let refusal = refuse_group(host, asked, request.group_id);
+    let refusal = refuse_group(host.authorizer(), asked, request.group_id);
     let mut named = Named::default();
     let mut offsets = Vec::new();
     for topic in &request.topics {
         let partitions = topic.partitions.iter();
-        let is_denied = refusal.is_none() && !is_topic_permitted(host, asked, topic.name);
+        let is_denied = refusal.is_none() && !is_topic_permitted(host.authorizer(), asked, topic.name);
         let refused = is_denied.then_some(DENIED);
         named.push(topic.name, partitions.clone().map(|part| (part.partition_index, refused)));
         if is_denied {

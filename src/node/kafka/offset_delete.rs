@@ -26,10 +26,10 @@ pub(super) fn kafka_offset_delete(
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: OffsetDeleteRequest<'_> = asked.decode()?;
-    let refusal = refuse_group(host, asked, request.group_id);
+    let refusal = refuse_group(host.authorizer(), asked, request.group_id);
     let (mut named, mut partitions) = (Named::default(), Vec::new());
     for OffsetDeleteRequestTopic { name, partitions: parts } in &request.topics {
-        let is_denied = refusal.is_none() && !is_topic_permitted(host, asked, name);
+        let is_denied = refusal.is_none() && !is_topic_permitted(host.authorizer(), asked, name);
         let topic = host.state.catalog.by_name(name);
         let refuse = |index: PartitionIndex| {
             // The coordinator may know topics that this node does not.

@@ -200,7 +200,7 @@ mod tests {
     use ringmain_wire::kafka::{Api, ErrorCode as KafkaError, Records, Request};
 
     use super::*;
-    use crate::kafka::REQUEST_BYTES_MAX;
+    use crate::host::protocol::REQUEST_BYTES_MAX;
     use crate::kafka::testing::{Client, batch};
 
     const VERSION: i16 = 11;

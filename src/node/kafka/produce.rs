@@ -50,10 +50,15 @@ pub(super) fn kafka_produce(
         return Ok(produce_portions(host, asked, &request, effects));
     }
     if request.transactional_id.is_some() {
-        check_versions(host, asked)?;
+        check_versions(&host.state, &host.clients, asked)?;
     }
     let of = |topic: &TopicProduceData<'_>| {
-        asked_topic(host, asked, topic.name, topic.partition_data.iter().map(|part| part.index).collect())
+        asked_topic(
+            host.authorizer(),
+            asked,
+            topic.name,
+            topic.partition_data.iter().map(|part| part.index).collect(),
+        )
     };
     let mut topics = Topics::new(request.topic_data.iter().map(of));
     let acks = match request.acks {
@@ -66,7 +71,7 @@ pub(super) fn kafka_produce(
         }
     };
     topics.refuse_unknown(code_of(host.state.why_unknown()));
-    refuse_led_elsewhere(host, asked.from, &mut topics);
+    refuse_led_elsewhere(&host.state, &host.kafka, asked.from, &mut topics);
     if asked.header.version < VERSION_OF_ZSTD {
         let parts = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
         let compressed = parts.enumerate().filter(|(_, part)| {
@@ -74,7 +79,7 @@ pub(super) fn kafka_produce(
         });
         compressed.for_each(|(place, _)| topics.refuse(place, KafkaError::UnsupportedCompressionType));
     }
-    if request.transactional_id.is_some_and(|id| !may_transact(host, asked, id)) {
+    if request.transactional_id.is_some_and(|id| !may_transact(host.authorizer(), asked, id)) {
         (0..topics.partitions()).for_each(|place| topics.refuse(place, ID_DENIED));
     }
     keep_order(&mut host.data, asked, &mut topics, &request);

@@ -9,58 +9,36 @@ use ringmain_access::permissions::Operation::{
 use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::Api;
 
-use super::add_offsets_to_txn;
-use super::add_partitions_to_txn;
-use super::alter_configs;
-use super::alter_partition_reassignments;
-use super::api_versions;
-use super::consumer_group_describe;
-use super::consumer_group_heartbeat;
-use super::create_partitions;
-use super::create_topics;
-use super::delete_groups;
-use super::delete_records;
-use super::delete_topics;
-use super::describe_client_quotas;
-use super::describe_cluster;
-use super::describe_configs;
-use super::describe_groups;
-use super::describe_log_dirs;
-use super::describe_producers;
-use super::describe_quorum;
-use super::describe_topic_partitions;
-use super::describe_transactions;
-use super::end_txn;
-use super::fetch;
-use super::find_coordinator;
-use super::heartbeat;
-use super::incremental_alter_configs;
-use super::init_producer_id;
-use super::join_group;
-use super::leave_group;
-use super::list_config_resources;
-use super::list_groups;
-use super::list_offsets;
-use super::list_partition_reassignments;
-use super::list_transactions;
-use super::metadata;
 use super::needs::{self, Needs};
-use super::offset_commit;
-use super::offset_delete;
-use super::offset_fetch;
-use super::offset_for_leader_epoch;
-use super::produce;
-use super::sasl;
-use super::sync_group;
-use super::txn_offset_commit;
-use super::write_txn_markers;
-use super::{Asked, Closing, acls, alter_client_quotas, alter_replica_log_dirs, elect_leaders, users};
+use super::{
+    Asked, Closing, acls, add_offsets_to_txn, add_partitions_to_txn, alter_client_quotas, alter_configs,
+    alter_partition_reassignments, alter_replica_log_dirs, api_versions, consumer_group_describe,
+    consumer_group_heartbeat, create_partitions, create_topics, delete_groups, delete_records, delete_topics,
+    describe_client_quotas, describe_cluster, describe_configs, describe_groups, describe_log_dirs,
+    describe_producers, describe_quorum, describe_topic_partitions, describe_transactions, elect_leaders,
+    end_txn, fetch, find_coordinator, heartbeat, incremental_alter_configs, init_producer_id, join_group,
+    leave_group, list_config_resources, list_groups, list_offsets, list_partition_reassignments,
+    list_transactions, metadata, offset_commit, offset_delete, offset_fetch, offset_for_leader_epoch,
+    produce, sasl, sync_group, txn_offset_commit, users, write_txn_markers,
+};
 use crate::host::ShardHost;
 use crate::host::audit::Impact::{self, Audited, ReadOnly, Traffic};
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
+/// Handles a request. Only handlers that start asynchronous work take the whole host; the others are wrapped in `with_context!`.
 type Handler = fn(&mut ShardHost, &Asked<'_>, &mut Effects<Mail>) -> Result<Flow, Closing>;
+
+/// Makes a [`Handler`] from a function that receives only a [`RequestContext`](crate::host::views::RequestContext), and the effects if it
+/// names them. Unlike an enum of handler kinds, this adds no branch to the dispatch of produce and fetch requests.
+macro_rules! with_context {
+    ($handler:path) => {
+        |host, asked, _| $handler(&mut host.context(), asked)
+    };
+    ($handler:path, effects) => {
+        |host, asked, effects| $handler(&mut host.context(), asked, effects)
+    };
+}
 
 /// A supported API.
 pub(super) struct Row {
@@ -173,7 +151,7 @@ pub(super) const ROWS: &[Row] = &[
         versions: 0..=1,
         needs: Needs::Nothing,
         impact: ReadOnly,
-        handle: sasl::kafka_sasl_handshake,
+        handle: with_context!(sasl::kafka_sasl_handshake),
     },
     // Clients of Kafka 4.4 begin with version 5.
     Row {
@@ -181,7 +159,7 @@ pub(super) const ROWS: &[Row] = &[
         versions: 0..=5,
         needs: Needs::Nothing,
         impact: ReadOnly,
-        handle: api_versions::kafka_api_versions,
+        handle: with_context!(api_versions::kafka_api_versions),
     },
     Row {
         api: Api::CreateTopics,
@@ -296,7 +274,7 @@ pub(super) const ROWS: &[Row] = &[
         versions: 1..=2,
         needs: Needs::Cluster(Alter, alter_replica_log_dirs::refuse),
         impact: ReadOnly,
-        handle: alter_replica_log_dirs::kafka_alter_replica_log_dirs,
+        handle: with_context!(alter_replica_log_dirs::kafka_alter_replica_log_dirs),
     },
     Row {
         api: Api::DescribeLogDirs,
@@ -310,7 +288,7 @@ pub(super) const ROWS: &[Row] = &[
         versions: 0..=2,
         needs: Needs::Nothing,
         impact: ReadOnly,
-        handle: sasl::kafka_sasl_authenticate,
+        handle: with_context!(sasl::kafka_sasl_authenticate, effects),
     },
     Row {
         api: Api::CreatePartitions,
@@ -352,7 +330,7 @@ pub(super) const ROWS: &[Row] = &[
         versions: 0..=0,
         needs: Needs::Cluster(Describe, needs::refuse_reassignments),
         impact: ReadOnly,
-        handle: list_partition_reassignments::kafka_list_partition_reassignments,
+        handle: with_context!(list_partition_reassignments::kafka_list_partition_reassignments),
     },
     Row {
         api: Api::OffsetDelete,
@@ -380,7 +358,7 @@ pub(super) const ROWS: &[Row] = &[
         versions: 0..=0,
         needs: Needs::Cluster(Describe, needs::refuse_users),
         impact: ReadOnly,
-        handle: users::kafka_describe_users,
+        handle: with_context!(users::kafka_describe_users),
     },
     Row {
         api: Api::AlterUserScramCredentials,
@@ -401,7 +379,7 @@ pub(super) const ROWS: &[Row] = &[
         versions: 0..=2,
         needs: Needs::Nothing,
         impact: ReadOnly,
-        handle: describe_cluster::kafka_describe_cluster,
+        handle: with_context!(describe_cluster::kafka_describe_cluster),
     },
     Row {
         api: Api::DescribeProducers,

@@ -19,6 +19,7 @@ use crate::host::connection::{AnswerKey, Connection};
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::host::requester::Requester;
+use crate::host::views::RequestContext;
 use crate::host::{ShardHost, reply};
 
 /// The message for every failed authentication, whatever the cause.
@@ -35,11 +36,10 @@ pub(super) const fn is_of_logins(api: Api) -> bool {
 }
 
 pub(super) fn kafka_sasl_handshake(
-    host: &mut ShardHost,
+    context: &mut RequestContext<'_>,
     asked: &Asked<'_>,
-    _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    if host.access.login_desk.logins.demand == Demand::Off {
+    if context.access.login_desk.logins.demand == Demand::Off {
         return Err(Closing::NotServed);
     }
     let request: SaslHandshakeRequest<'_> = asked.decode()?;
@@ -47,16 +47,16 @@ pub(super) fn kafka_sasl_handshake(
     let way = offered().find(|(name, _)| *name == request.mechanism).map(|(_, way)| way);
     let error_code = match way {
         None => KafkaError::UnsupportedSaslMechanism,
-        Some(way) if host.clients.begin_login(asked.now.mono, asked.from, way) => KafkaError::None,
+        Some(way) if context.clients.begin_login(asked.now.mono, asked.from, way) => KafkaError::None,
         Some(_) => KafkaError::IllegalSaslState,
     };
     let mechanisms = offered().map(|(name, _)| name.into()).collect();
-    let flow = respond(&mut host.clients, asked, &SaslHandshakeResponse { error_code, mechanisms });
+    let flow = respond(context.clients, asked, &SaslHandshakeResponse { error_code, mechanisms });
     if way.is_none() {
-        host.dismiss(asked.now.mono, asked.from.connection);
+        context.dismiss(asked.now.mono, asked.from.connection);
     } else if error_code == KafkaError::None
         && asked.header.version == 0
-        && let Some(connection) = host.clients.connections.get_mut(&asked.from.connection)
+        && let Some(connection) = context.clients.connections.get_mut(&asked.from.connection)
     {
         connection.admission.speaks_bare_sasl = true;
     }
@@ -64,15 +64,15 @@ pub(super) fn kafka_sasl_handshake(
 }
 
 pub(super) fn kafka_sasl_authenticate(
-    host: &mut ShardHost,
+    context: &mut RequestContext<'_>,
     asked: &Asked<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    if host.access.login_desk.logins.demand == Demand::Off {
+    if context.access.login_desk.logins.demand == Demand::Off {
         return Err(Closing::NotServed);
     }
     let request: SaslAuthenticateRequest<'_> = asked.decode()?;
-    let has_begun = host
+    let has_begun = context
         .clients
         .connections
         .get(&asked.from.connection)
@@ -86,29 +86,29 @@ pub(super) fn kafka_sasl_authenticate(
             ),
             ..Default::default()
         };
-        return Ok(respond(&mut host.clients, asked, &response));
+        return Ok(respond(context.clients, asked, &response));
     }
-    match host.go_on_with_login(asked.now.mono, asked.from, request.auth_bytes) {
+    match context.go_on_with_login(asked.now.mono, asked.from, request.auth_bytes) {
         Ok(Step::Challenge(message)) => {
             let auth_bytes = message.as_bytes();
             Ok(respond(
-                &mut host.clients,
+                context.clients,
                 asked,
                 &SaslAuthenticateResponse { auth_bytes, ..Default::default() },
             ))
         }
         Ok(Step::Known(_, message)) => {
-            Ok(respond(&mut host.clients, asked, &authenticated_response(&host.access, message.as_bytes())))
+            Ok(respond(context.clients, asked, &authenticated_response(context.access, message.as_bytes())))
         }
         Ok(Step::Check(check)) => {
-            host.check_password(asked.from, asked.keep(Kept::Login { is_bare: false }), check, effects);
+            context.check_password(asked.from, asked.keep(Kept::Login { is_bare: false }), check, effects);
             Ok(Flow::Next)
         }
         // Clients reconnect if they get no response, but fail permanently if they are rejected.
         Err(Refusal::NotNow) => Err(Closing::NotLoggedIn),
         Err(_) => {
-            let flow = respond(&mut host.clients, asked, &refused());
-            host.dismiss(asked.now.mono, asked.from.connection);
+            let flow = respond(context.clients, asked, &refused());
+            context.dismiss(asked.now.mono, asked.from.connection);
             Ok(flow)
         }
     }
@@ -123,27 +123,27 @@ fn authenticated_response<'a>(access: &AccessControl, auth_bytes: &'a [u8]) -> S
 
 /// Handles a raw SASL message that is not wrapped in a Kafka request.
 pub(super) fn handle_bare_sasl(
-    host: &mut ShardHost,
+    context: &mut RequestContext<'_>,
     now: Mono,
     from: &Requester,
     message: &[u8],
     effects: &mut Effects<Mail>,
 ) -> Flow {
-    let answer = match host.go_on_with_login(now, from, message) {
+    let answer = match context.go_on_with_login(now, from, message) {
         Ok(Step::Challenge(answer) | Step::Known(_, answer)) => bare(answer.as_bytes()),
         Ok(Step::Check(check)) => {
             let kept = Kept::Login { is_bare: true };
             let form = Form { version: 0, correlation_id: 0, kept };
-            host.check_password(from, reply::Form::Kafka(form), check, effects);
+            context.check_password(from, reply::Form::Kafka(form), check, effects);
             return Flow::Next;
         }
         // Raw SASL has no way to report an error.
         Err(_) => {
-            host.clients.connections.entry(from.connection).and_modify(Connection::close);
+            context.clients.connections.entry(from.connection).and_modify(Connection::close);
             return Flow::Next;
         }
     };
-    host.clients.answer_at_once(from.connection, answer);
+    context.clients.answer_at_once(from.connection, answer);
     Flow::Next
 }
 
@@ -166,7 +166,7 @@ pub(crate) fn answer_kafka_login(
         Err(_) => host.answer(key, Vec::new()),
     }
     if known.is_err() {
-        host.dismiss(now, key.connection);
+        host.context().dismiss(now, key.connection);
     }
 }
 

@@ -25,6 +25,7 @@ use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::host::permissions::Judge;
 use crate::host::requester::Requester;
+use crate::host::views::Authorizer;
 
 /// The operation requested for each group.
 #[derive(Debug)]
@@ -148,10 +149,15 @@ impl Form {
     }
 
     /// Returns an error if the client is not authorized for this coordinator request.
-    pub(crate) fn refuse_group_question(&self, host: &ShardHost, question: &Request) -> Option<GroupError> {
+    pub(crate) fn refuse_group_question(
+        &self,
+        authorizer: Authorizer<'_>,
+        question: &Request,
+    ) -> Option<GroupError> {
         let (Kept::SeveralGroups(groups), Some(group)) = (&self.kept, question.group()) else { return None };
         let SeveralGroups { from, api, needs, .. } = &**groups;
-        (!has_needed(host, *needs, from, api, Resource::group(group))).then_some(GroupError::NotPermitted)
+        (!has_needed(authorizer, *needs, from, api, Resource::group(group)))
+            .then_some(GroupError::NotPermitted)
     }
 
     /// Adds the next group's result to the response.

@@ -2,9 +2,9 @@
 
 use ringmain_access::permissions::{Kind, Operation, Resource};
 
-use crate::host::ShardHost;
 use crate::host::permissions::Judge;
 use crate::host::requester::Requester;
+use crate::host::views::Authorizer;
 
 /// The authorizer as it applies to one client.
 #[derive(Clone, Copy)]
@@ -37,8 +37,8 @@ impl<'a> Sight<'a> {
 }
 
 /// Returns the authorizer as it applies to the client `from`.
-pub(super) fn sight<'a>(host: &'a ShardHost, from: &'a Requester) -> Sight<'a> {
-    Sight::new(host.judge(), from)
+pub(super) fn sight<'a>(authorizer: Authorizer<'a>, from: &'a Requester) -> Sight<'a> {
+    Sight::new(authorizer.judge(), from)
 }
 
 /// Returns the operations that Kafka clients know for resources of `kind`.

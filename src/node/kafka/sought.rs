@@ -24,6 +24,7 @@ use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::host::turns::is_large;
+use crate::host::views::Authorizer;
 
 /// The cost, in steps, of resolving a topic and a partition.
 const TOPIC_STEPS: usize = 3;
@@ -84,8 +85,8 @@ impl Sought {
     }
 
     /// Resolves the next partitions as far as the allowance permits. Returns whether all are resolved.
-    fn go_on(&mut self, host: &ShardHost, asked: &Asked<'_>, left: &mut Allowance) -> bool {
-        let led_by_other = led_by_other(&host.state);
+    fn go_on(&mut self, authorizer: Authorizer<'_>, asked: &Asked<'_>, left: &mut Allowance) -> bool {
+        let led_by_other = led_by_other(authorizer.state);
         while left.is_left() {
             if let Some(Place { partition: index, leader_epoch, position }) = self.places.next() {
                 left.spend(PARTITION_STEPS);
@@ -108,7 +109,7 @@ impl Sought {
             } else if let Some((name, places)) = self.left.next() {
                 left.spend(TOPIC_STEPS);
                 let indexes = places.iter().map(|place| place.partition).collect();
-                let topic = asked_topic(host, asked, name, indexes);
+                let topic = asked_topic(authorizer, asked, name, indexes);
                 if let Some(seen) = &mut self.seen {
                     seen.begin(&topic);
                 }
@@ -137,7 +138,7 @@ pub(super) fn seek(
     // Small requests are never suspended.
     let mut left =
         if is_large(asked.body.len()) { host.clients.turns.left() } else { Allowance::new(usize::MAX) };
-    let is_whole = sought.go_on(host, asked, &mut left);
+    let is_whole = sought.go_on(host.authorizer(), asked, &mut left);
     if is_large(asked.body.len()) {
         host.clients.turns.set_left(left);
     }

@@ -10,7 +10,7 @@ use super::Asked;
 use super::brokers::Broker;
 use super::nearest::Server;
 use super::needs::is_topic_permitted;
-use crate::host::ShardHost;
+use crate::host::views::Authorizer;
 
 /// Kafka's null topic id. No topic has it, so requests for it are rejected when the topic is looked up.
 pub(super) const NO_TOPIC: TopicId = TopicId([0; 16]);
@@ -233,25 +233,25 @@ impl Seen {
 
 /// Resolves and authorizes a topic that a request identifies by name.
 pub(super) fn asked_topic(
-    host: &ShardHost,
+    authorizer: Authorizer<'_>,
     asked: &Asked<'_>,
     name: impl Into<String>,
     partitions: Vec<i32>,
 ) -> Topic {
     let name = name.into();
-    let is_denied = !is_topic_permitted(host, asked, &name);
-    let topic = if is_denied { None } else { host.state.catalog.by_name(&name) };
+    let is_denied = !is_topic_permitted(authorizer, asked, &name);
+    let topic = if is_denied { None } else { authorizer.state.catalog.by_name(&name) };
     Topic { id: topic.map_or(NO_TOPIC, |topic| topic.id), name, is_unknown_id: false, is_denied, partitions }
 }
 
 /// Resolves and authorizes a topic that a request identifies by id.
 pub(super) fn asked_topic_id(
-    host: &ShardHost,
+    authorizer: Authorizer<'_>,
     asked: &Asked<'_>,
     id: TopicId,
     partitions: Vec<i32>,
 ) -> Topic {
-    let topic = host.state.catalog.by_id(id);
-    let is_denied = topic.is_some_and(|topic| !is_topic_permitted(host, asked, &topic.name));
+    let topic = authorizer.state.catalog.by_id(id);
+    let is_denied = topic.is_some_and(|topic| !is_topic_permitted(authorizer, asked, &topic.name));
     Topic { name: String::new(), id, is_unknown_id: topic.is_none(), is_denied, partitions }
 }

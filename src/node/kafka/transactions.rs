@@ -11,7 +11,9 @@ use ringmain_wire::peer::TransactionAnswer as Answer;
 use super::form::{Form, Kept};
 use super::{Asked, Closing, describe_transactions, end_txn, init_producer_id, write_txn_markers};
 use crate::host::ShardHost;
+use crate::host::components::{Clients, ShardState};
 use crate::host::dispatch::Flow;
+use crate::host::views::Authorizer;
 use crate::transactions::Addressed;
 
 /// The error for a client that is not authorized to use a transactional id.
@@ -25,17 +27,20 @@ pub(super) const fn incarnation(producer: i64, epoch: i16) -> Incarnation {
 }
 
 /// Returns whether a client is authorized to produce with a transactional id.
-pub(super) fn may_transact(host: &ShardHost, asked: &Asked<'_>, id: &str) -> bool {
-    host.permits(asked.from, &asked.header.api, Operation::Write, Resource::transactional_id(id))
+pub(super) fn may_transact(authorizer: Authorizer<'_>, asked: &Asked<'_>, id: &str) -> bool {
+    authorizer.permits(asked.from, &asked.header.api, Operation::Write, Resource::transactional_id(id))
 }
 
 /// Closes a connection to which only the older transaction protocol was advertised, so that its client requests the API versions again. A
 /// client that has learned of the newer protocol from another broker uses it everywhere, even with request versions that imply the older
 /// one.
-pub(super) fn check_versions(host: &ShardHost, asked: &Asked<'_>) -> Result<(), Closing> {
-    let is_outdated =
-        host.clients.connections.get(&asked.from.connection).is_some_and(|it| it.has_older_versions);
-    if is_outdated && host.state.has_transactions() { Err(Closing::OlderVersions) } else { Ok(()) }
+pub(super) fn check_versions(
+    state: &ShardState,
+    clients: &Clients,
+    asked: &Asked<'_>,
+) -> Result<(), Closing> {
+    let is_outdated = clients.connections.get(&asked.from.connection).is_some_and(|it| it.has_older_versions);
+    if is_outdated && state.has_transactions() { Err(Closing::OlderVersions) } else { Ok(()) }
 }
 
 /// Forwards a request to the transaction coordinator. The client gets its response once the coordinator has responded.

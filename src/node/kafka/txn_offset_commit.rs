@@ -37,15 +37,16 @@ pub(super) fn kafka_txn_offset_commit(
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: TxnOffsetCommitRequest<'_> = asked.decode()?;
-    check_versions(host, asked)?;
-    let denied = if may_transact(host, asked, request.transactional_id) {
-        refuse_group(host, asked, request.group_id).map(|_| KafkaError::GroupAuthorizationFailed)
+    check_versions(&host.state, &host.clients, asked)?;
+    let denied = if may_transact(host.authorizer(), asked, request.transactional_id) {
+        refuse_group(host.authorizer(), asked, request.group_id).map(|_| KafkaError::GroupAuthorizationFailed)
     } else {
         Some(ID_DENIED)
     };
     let (mut named, mut offsets) = (Named::default(), Vec::new());
     for topic in &request.topics {
-        let refused = denied.or_else(|| (!is_topic_permitted(host, asked, topic.name)).then_some(DENIED));
+        let refused =
+            denied.or_else(|| (!is_topic_permitted(host.authorizer(), asked, topic.name)).then_some(DENIED));
         named.push(topic.name, topic.partitions.iter().map(|part| (part.partition_index, refused)));
         offsets.extend(topic.partitions.iter().filter(|_| refused.is_none()).map(|part| CommitOffset {
             topic: topic.name.to_owned(),

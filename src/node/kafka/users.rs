@@ -25,8 +25,10 @@ use super::respond;
 use super::topics::duplicates;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
+use crate::host::components::Clients;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::views::RequestContext;
 
 /// The users whose credentials are being changed, each with the error found by local validation, if any.
 #[derive(Debug)]
@@ -36,23 +38,22 @@ pub(super) struct Changing(Vec<(String, Option<Refused>)>);
 type LoginChange = (Mechanism, Option<Credentials>);
 
 /// Rejects an unauthorized request with an error for each user.
-pub(super) fn refuse(host: &mut ShardHost, asked: &Asked<'_>) -> Result<Flow, Closing> {
+pub(super) fn refuse(clients: &mut Clients, asked: &Asked<'_>) -> Result<Flow, Closing> {
     let request: AlterUserScramCredentialsRequest<'_> = asked.decode()?;
     let deletions = request.deletions.iter().map(|deletion| deletion.name);
     let names = deletions.chain(request.upsertions.iter().map(|upsertion| upsertion.name));
     let names: BTreeSet<&str> = names.collect();
     let refused = |name: &str| (name.to_owned(), Some(Refused::denied(Kind::Cluster)));
     let refused = Changing(names.into_iter().map(refused).collect());
-    Ok(respond(&mut host.clients, asked, &refused.response(Vec::new())))
+    Ok(respond(clients, asked, &refused.response(Vec::new())))
 }
 
 pub(super) fn kafka_describe_users(
-    host: &mut ShardHost,
+    context: &mut RequestContext<'_>,
     asked: &Asked<'_>,
-    _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: DescribeUserScramCredentialsRequest<'_> = asked.decode()?;
-    let users = host.state.catalog.users();
+    let users = context.state.catalog.users();
     let names: Vec<&str> = request.users.iter().flatten().map(|user| user.name).collect();
     let results = if names.is_empty() {
         users
@@ -84,7 +85,7 @@ pub(super) fn kafka_describe_users(
         names.iter().map(described_or_not).collect()
     };
     Ok(respond(
-        &mut host.clients,
+        context.clients,
         asked,
         &DescribeUserScramCredentialsResponse { results, ..Default::default() },
     ))

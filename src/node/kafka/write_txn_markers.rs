@@ -32,8 +32,9 @@ pub(super) fn kafka_write_txn_markers(
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: WriteTxnMarkersRequest<'_> = asked.decode()?;
-    let is_permitted = host.judge().allows(asked.from, Operation::ClusterAction, Resource::CLUSTER)
-        || is_permitted(host, asked, Resource::CLUSTER);
+    let is_permitted =
+        host.authorizer().judge().allows(asked.from, Operation::ClusterAction, Resource::CLUSTER)
+            || is_permitted(host.authorizer(), asked, Resource::CLUSTER);
     let (mut markers, mut questions) = (Markers::new(), Vec::new());
     for wanted in request.markers {
         let marker = Marker {

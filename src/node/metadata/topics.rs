@@ -67,7 +67,7 @@ impl ShardHost {
 
     fn go_on_deciding(&mut self, mut deciding: Deciding, effects: &mut Effects<Mail>) {
         while let Some(command) = deciding.left.pop_front() {
-            if let Some(refusal) = refuse_command(self, &deciding.from, &command) {
+            if let Some(refusal) = refuse_command(self.authorizer(), &deciding.from, &command) {
                 deciding.decided.push(Err(refusal));
                 continue;
             }

@@ -18,10 +18,11 @@ pub(super) fn fence_native(
     api: Api,
 ) -> bool {
     host.state.note_request_time(now);
-    let Some(refusal) = host.refuse_while_fenced(from) else { return false };
+    let Some(refusal) = host.authorizer().refuse_while_fenced(from) else { return false };
     // A node without any metadata has no ACLs, and would allow everything.
-    let may_diagnose =
-        host.state.catalog.cluster().is_some() || host.judge().is_without_logins() || from.is_of_this_host();
+    let may_diagnose = host.state.catalog.cluster().is_some()
+        || host.authorizer().judge().is_without_logins()
+        || from.is_of_this_host();
     match api {
         // A cluster without a majority must be diagnosable and recoverable. The last known users and ACLs decide who may do that.
         Api::Hello | Api::Vouch | Api::CheckPassword => return false,
@@ -30,7 +31,7 @@ pub(super) fn fence_native(
         }
         // A node without authentication may be about to learn that its cluster has it, and clients do not retry after being told that it is
         // off.
-        Api::Login if !host.judge().is_without_logins() => return false,
+        Api::Login if !host.authorizer().judge().is_without_logins() => return false,
         // If there is a controller, the current ACLs decide who may accept a loss.
         Api::Recover if may_diagnose && (!accepts_loss(frame) || !host.state.follows_controller()) => {
             return false;

@@ -12,13 +12,14 @@ use ringmain_wire::native::messages::{
     FetchRequest as NativeRequest, FetchResponse, FetchedPart as NativePart,
 };
 
+use super::Form;
 use super::decode;
 use super::refuse;
-use super::{Form, code_of};
 use crate::data::{FetchPart, FetchRequest, FetchedPart};
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
 use crate::host::dispatch::Flow;
+use crate::host::error_codes::code_of;
 use crate::host::mail::Mail;
 use crate::host::requester::Requester;
 use crate::host::requests::PARTS_MAX;
@@ -30,7 +31,7 @@ pub(super) fn native_fetch(
     frame: &Frame<'_>,
     effects: &mut Effects<Mail>,
 ) -> Flow {
-    if !host.may_fetch(from.connection) {
+    if !host.clients.may_fetch(from.connection) {
         return Flow::Wait;
     }
     let Some(request) = decode::<NativeRequest>(&mut host.clients, from, frame) else { return Flow::Next };

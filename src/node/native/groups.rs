@@ -47,7 +47,7 @@ pub(super) fn native_groups(
             return Flow::Next;
         }
     };
-    if !may_ask_group(host, from, frame, &ask) {
+    if !may_ask_group(&mut host.context(), from, frame, &ask) {
         return Flow::Next;
     }
     let form = Form::of(frame);

@@ -13,11 +13,11 @@ use ringmain_wire::native::messages::{HelloRequest, HelloResponse};
 use super::decode;
 use super::refuse;
 use super::reply;
-use crate::host::ShardHost;
 use crate::host::components::Clients;
 use crate::host::connection::{Connection, Phase};
 use crate::host::dispatch::Flow;
 use crate::host::requester::Requester;
+use crate::host::views::RequestContext;
 
 /// Closes a connection whose client uses another protocol. No response is sent: a Kafka client would read its first bytes as a length of
 /// over a gigabyte, and allocate that much.
@@ -44,69 +44,67 @@ pub(super) fn turn_stranger_away(clients: &mut Clients, now: Now, from: &Request
 
 /// If a connection is over a limit, tells the client which limit and closes it. Returns whether it was.
 pub(super) fn turn_unseated_away(
-    host: &mut ShardHost,
+    context: &mut RequestContext<'_>,
     now: Now,
     from: &Requester,
     frame: &Frame<'_>,
 ) -> bool {
-    let Some(full) = host.access.login_desk.seating.turn_away(now.mono, from) else { return false };
+    let Some(full) = context.access.login_desk.seating.turn_away(now.mono, from) else { return false };
     refuse(
-        &mut host.clients,
+        context.clients,
         from,
         frame.header.api,
         frame.header.correlation,
         ErrorCode::OverBudget,
         &full.to_string(),
     );
-    host.clients.connections.entry(from.connection).and_modify(Connection::close);
+    context.clients.connections.entry(from.connection).and_modify(Connection::close);
     true
 }
 
-pub(super) fn native_hello(host: &mut ShardHost, now: Now, from: &Requester, frame: &Frame<'_>) -> Flow {
-    let Some(request) = decode::<HelloRequest>(&mut host.clients, from, frame) else { return Flow::Next };
+pub(super) fn native_hello(
+    context: &mut RequestContext<'_>,
+    now: Now,
+    from: &Requester,
+    frame: &Frame<'_>,
+) -> Flow {
+    let Some(request) = decode::<HelloRequest>(context.clients, from, frame) else { return Flow::Next };
     let HelloRequest { version_min, version_max, client_name, client_version } = request;
     if !(version_min..=version_max).contains(&PROTOCOL_VERSION) {
         let problem = format!(
             "the client speaks protocol versions {version_min} to {version_max}, this broker {PROTOCOL_VERSION}"
         );
         let correlation = frame.header.correlation;
-        refuse(
-            &mut host.clients,
-            from,
-            frame.header.api,
-            correlation,
-            ErrorCode::UnsupportedVersion,
-            &problem,
-        );
-        host.clients.connections.entry(from.connection).and_modify(Connection::close);
+        refuse(context.clients, from, frame.header.api, correlation, ErrorCode::UnsupportedVersion, &problem);
+        context.clients.connections.entry(from.connection).and_modify(Connection::close);
         return Flow::Next;
     }
-    if from.encryption.is_none() && host.clients.wrong_ports.needs_tls() {
+    if from.encryption.is_none() && context.clients.wrong_ports.needs_tls() {
         let problem =
             "this broker takes encrypted connections alone; give the authority of its certificate with --ca";
         let correlation = frame.header.correlation;
-        refuse(&mut host.clients, from, frame.header.api, correlation, ErrorCode::Unsupported, problem);
-        host.clients.connections.entry(from.connection).and_modify(Connection::close);
+        refuse(context.clients, from, frame.header.api, correlation, ErrorCode::Unsupported, problem);
+        context.clients.connections.entry(from.connection).and_modify(Connection::close);
         return Flow::Next;
     }
     let may_be_gateway = client_name == GATEWAY_NAME && from.is_of_this_host();
-    if !may_be_gateway && turn_unseated_away(host, now, from, frame) {
+    if !may_be_gateway && turn_unseated_away(context, now, from, frame) {
         return Flow::Next;
     }
     let response = HelloResponse {
         version: PROTOCOL_VERSION,
-        cluster_id: host.state.cluster_id(),
-        node: host.state.identity.node,
-        shard: host.state.identity.shard,
-        shards: host.state.identity.endpoints.clone(),
-        frame_bytes_max: host.state.identity.frame_bytes_max,
+        cluster_id: context.state.cluster_id(),
+        node: context.state.identity.node,
+        shard: context.state.identity.shard,
+        shards: context.state.identity.endpoints.clone(),
+        frame_bytes_max: context.state.identity.frame_bytes_max,
         broker_version: env!("CARGO_PKG_VERSION").to_owned(),
     };
-    host.clients.connections.entry(from.connection).and_modify(Connection::greet);
+    context.clients.connections.entry(from.connection).and_modify(Connection::greet);
     // Strip the version, so that the client's quota survives an upgrade.
     let name = client_name.strip_suffix(&client_version).and_then(|name| name.strip_suffix('/'));
-    host.clients.name_client(from.connection, name.unwrap_or(&client_name));
-    reply(&mut host.clients, from, frame, &response)
+    context.clients.name_client(from.connection, name.unwrap_or(&client_name));
+    reply(context.clients, from, frame, &response)
 }
 
 #[cfg(test)]

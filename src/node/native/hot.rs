@@ -12,6 +12,7 @@ use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, Question};
 use crate::host::requester::Requester;
+use crate::host::views::Authorizer;
 
 pub(super) fn native_hot(
     host: &mut ShardHost,
@@ -28,12 +29,12 @@ pub(super) fn native_hot(
 
 /// Builds the response from the shards' reports, filtered to what the client may see.
 pub(super) fn hot_partitions(
-    host: &ShardHost,
+    authorizer: Authorizer<'_>,
     from: &Requester,
     this_node_only: bool,
     mut shards: Vec<ShardHeat>,
 ) -> HotResponse {
-    let judge = host.judge();
+    let judge = authorizer.judge();
     shards.sort_by_key(|heat| (heat.node, heat.shard));
     for heat in &mut shards {
         heat.partitions.retain(|busy| judge.shows(from, Resource::topic(&busy.topic)));
@@ -42,6 +43,6 @@ pub(super) fn hot_partitions(
             busy.keys.take_if(|_| !may_read);
         }
     }
-    let unheard = if this_node_only { Vec::new() } else { host.state.unheard_nodes(&shards) };
+    let unheard = if this_node_only { Vec::new() } else { authorizer.state.unheard_nodes(&shards) };
     HotResponse { shards, unheard }
 }

@@ -33,7 +33,7 @@ pub(super) fn native_layout(
     let Some(LayoutRequest { with_topics }) = decode(&mut host.clients, from, frame) else {
         return Flow::Next;
     };
-    if with_topics && refuses_to_list(host, from, frame) {
+    if with_topics && refuses_to_list(&mut host.context(), from, frame) {
         return Flow::Next;
     }
     native_of_first(host, from, frame, Question::Layout { with_topics }, effects)
@@ -49,7 +49,7 @@ pub(super) fn native_reassign(
         return Flow::Next;
     };
     let wanted = |PartitionMove { topic, index, nodes }| {
-        let known = host.topic_named(&topic).ok_or_else(|| host.state.refuse_unknown_topic(&topic))?;
+        let known = host.state.topic_named(&topic).ok_or_else(|| host.state.refuse_unknown_topic(&topic))?;
         if index.get() >= known.partitions {
             return Err(invalid(format!(
                 "topic {topic:?} has no partition {index}; its last is {}",

@@ -11,13 +11,14 @@ use ringmain_wire::native::messages::{
     TIMESTAMP_START,
 };
 
+use super::Form;
 use super::decode;
 use super::refuse;
-use super::{Form, code_of};
 use crate::data::list_offsets::Listed;
 use crate::data::{OffsetFound, OffsetWanted, Position};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
+use crate::host::error_codes::code_of;
 use crate::host::mail::Mail;
 use crate::host::requester::Requester;
 

@@ -30,7 +30,7 @@ pub(super) fn native_list_topics(host: &mut ShardHost, from: &Requester, frame: 
     let Some(request) = decode::<ListTopicsRequest>(&mut host.clients, from, frame) else {
         return Flow::Next;
     };
-    if refuses_to_list(host, from, frame) {
+    if refuses_to_list(&mut host.context(), from, frame) {
         return Flow::Next;
     }
     let (form, internal) = (Form::of(frame), request.internal);
@@ -49,7 +49,7 @@ impl LongAnswer for Told {
                 return Some(vec![Segment::made(self.form.encode(&ListTopicsResponse { topics }))]);
             };
             let is_wanted = self.internal || !topic.is_internal();
-            if is_wanted && host.judge().shows(&self.from, Resource::topic(&topic.name)) {
+            if is_wanted && host.authorizer().judge().shows(&self.from, Resource::topic(&topic.name)) {
                 self.topics.push(TopicSummary {
                     name: topic.name.clone(),
                     id: topic.id,

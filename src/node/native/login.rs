@@ -11,42 +11,40 @@ use ringmain_wire::native::users::{LoginRequest, LoginResponse};
 use super::decode;
 use super::refuse;
 use super::reply;
-use crate::host::ShardHost;
 use crate::host::connection::Connection;
 use crate::host::dispatch::Flow;
 use crate::host::requester::Requester;
+use crate::host::views::RequestContext;
 
-pub(super) fn native_login(host: &mut ShardHost, now: Mono, from: &Requester, frame: &Frame<'_>) -> Flow {
-    let Some(LoginRequest { mechanism, message }) = decode(&mut host.clients, from, frame) else {
+pub(super) fn native_login(
+    context: &mut RequestContext<'_>,
+    now: Mono,
+    from: &Requester,
+    frame: &Frame<'_>,
+) -> Flow {
+    let Some(LoginRequest { mechanism, message }) = decode(context.clients, from, frame) else {
         return Flow::Next;
     };
     let header = frame.header;
-    if host.access.login_desk.logins.demand == Demand::Off {
+    if context.access.login_desk.logins.demand == Demand::Off {
         // Without authentication the client may do everything, so this error need not be fatal for it.
         let problem = "nobody logs in to this broker; it is started without --auth";
-        refuse(
-            &mut host.clients,
-            from,
-            header.api,
-            header.correlation,
-            ErrorCode::UnsupportedVersion,
-            problem,
-        );
+        refuse(context.clients, from, header.api, header.correlation, ErrorCode::UnsupportedVersion, problem);
         return Flow::Next;
     }
     if let Some(mechanism) = mechanism_of(mechanism) {
         // The first message starts the login, and the second continues it.
-        host.clients.begin_login(now, from, Way::Scram(mechanism));
+        context.clients.begin_login(now, from, Way::Scram(mechanism));
     }
-    match host.go_on_with_login(now, from, &message) {
+    match context.go_on_with_login(now, from, &message) {
         Ok(Step::Challenge(message) | Step::Known(_, message)) => {
-            reply(&mut host.clients, from, frame, &LoginResponse { message: message.into_bytes() })
+            reply(context.clients, from, frame, &LoginResponse { message: message.into_bytes() })
         }
         Ok(Step::Check(_)) => unreachable!("nobody shows his password here"),
         Err(refusal) => {
             let (code, problem) = told(refusal);
-            refuse(&mut host.clients, from, header.api, header.correlation, code, problem);
-            host.clients.connections.entry(from.connection).and_modify(Connection::close);
+            refuse(context.clients, from, header.api, header.correlation, code, problem);
+            context.clients.connections.entry(from.connection).and_modify(Connection::close);
             Flow::Next
         }
     }

@@ -13,16 +13,19 @@ use ringmain_wire::native::frame::{Api, Frame};
 use ringmain_wire::native::leaders::{LeadersResponse, TopicLeaders};
 use ringmain_wire::native::messages::{MetadataRequest, MetadataResponse, PartitionMetadata, TopicMetadata};
 
+use super::Form;
 use super::decode;
 use super::leaders::topic_leaders;
 use super::topics::refuses_to_list;
 use super::topics::topic_metadata;
-use super::{Form, code_of};
 use crate::host::ShardHost;
+use crate::host::components::ShardState;
 use crate::host::connection::Segment;
 use crate::host::dispatch::Flow;
+use crate::host::error_codes::code_of;
 use crate::host::long_answers::LongAnswer;
 use crate::host::requester::Requester;
+use crate::host::views::Authorizer;
 
 /// Maximum number of partitions per response.
 const ANSWER_PARTITIONS_MAX: u64 = 200_000;
@@ -59,7 +62,7 @@ pub(super) fn native_metadata(host: &mut ShardHost, from: &Requester, frame: &Fr
     let Some(request) = decode::<MetadataRequest>(&mut host.clients, from, frame) else { return Flow::Next };
     let with_leaders = frame.header.api == Api::Leaders.number();
     // A request that includes leaders is served from whatever this node knows.
-    if request.topics.is_none() && !with_leaders && refuses_to_list(host, from, frame) {
+    if request.topics.is_none() && !with_leaders && refuses_to_list(&mut host.context(), from, frame) {
         return Flow::Next;
     }
     let left = match request.topics {
@@ -73,30 +76,34 @@ pub(super) fn native_metadata(host: &mut ShardHost, from: &Requester, frame: &Fr
 
 impl Told {
     /// Returns the next topic, or `None` after the last.
-    fn next(&mut self, host: &ShardHost) -> Option<Next> {
+    fn next(&mut self, authorizer: Authorizer<'_>) -> Option<Next> {
         let Self { from, left, .. } = self;
-        let is_fenced = host.is_fenced() && !from.is_node_itself;
+        let is_fenced = authorizer.is_fenced() && !from.is_node_itself;
         match left {
             Left::All(walk) => {
-                let topic = walk.next(&host.state.catalog)?;
+                let topic = walk.next(&authorizer.state.catalog)?;
                 let is_told = !is_fenced
                     && !topic.is_internal()
-                    && host.judge().shows(from, Resource::topic(&topic.name));
-                Some(if is_told { Next::Topic(topic_metadata(&host.state, topic)) } else { Next::Hidden })
+                    && authorizer.judge().shows(from, Resource::topic(&topic.name));
+                Some(if is_told {
+                    Next::Topic(topic_metadata(authorizer.state, topic))
+                } else {
+                    Next::Hidden
+                })
             }
             Left::These(names) => {
                 let name = names.pop_first()?;
                 if is_fenced
-                    || !host.permits(from, &Api::Metadata, Operation::Describe, Resource::topic(&name))
+                    || !authorizer.permits(from, &Api::Metadata, Operation::Describe, Resource::topic(&name))
                 {
                     let error =
                         code_of(if is_fenced { Reason::NotLeader } else { Reason::NotPermitted }).number();
                     return Some(Next::Topic(TopicMetadata { error, name, ..Default::default() }));
                 }
-                Some(Next::Topic(match host.topic_named_for(from, &name) {
-                    Some(topic) => topic_metadata(&host.state, topic),
+                Some(Next::Topic(match authorizer.state.topic_named_for(from, &name) {
+                    Some(topic) => topic_metadata(authorizer.state, topic),
                     None => {
-                        let error = code_of(host.state.why_unknown()).number();
+                        let error = code_of(authorizer.state.why_unknown()).number();
                         TopicMetadata { error, name, ..Default::default() }
                     }
                 }))
@@ -108,7 +115,7 @@ impl Told {
         self.partitions > ANSWER_PARTITIONS_MAX
     }
 
-    fn finish(&mut self, host: &ShardHost) -> Bytes {
+    fn finish(&mut self, state: &ShardState) -> Bytes {
         if self.is_too_much() {
             let message = format!(
                 "the response would have {} partitions, more than {ANSWER_PARTITIONS_MAX}; ask for fewer topics",
@@ -120,7 +127,7 @@ impl Told {
         match self.leaders.take() {
             None => self.form.encode(&MetadataResponse { topics }),
             Some(leaders) => {
-                let (cluster_id, nodes) = (host.state.cluster_id(), host.state.native_endpoints());
+                let (cluster_id, nodes) = (state.cluster_id(), state.native_endpoints());
                 self.form.encode(&LeadersResponse { cluster_id, nodes, topics, leaders })
             }
         }
@@ -131,8 +138,8 @@ impl LongAnswer for Told {
     fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>> {
         while left.is_left() {
             left.spend(1);
-            let topic = match self.next(host) {
-                None => return Some(vec![Segment::made(self.finish(host))]),
+            let topic = match self.next(host.authorizer()) {
+                None => return Some(vec![Segment::made(self.finish(&host.state))]),
                 Some(Next::Hidden) => continue,
                 Some(Next::Topic(topic)) => topic,
             };

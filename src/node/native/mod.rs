@@ -1,7 +1,6 @@
 //! The native protocol layer: converts frames to protocol-independent requests, and results to frames. Each file handles one API or a few
 //! related ones; their messages are in [`ringmain_wire::native`].
 
-mod errors;
 mod fence;
 mod fetch;
 mod groups;
@@ -25,7 +24,6 @@ mod transactions;
 mod users;
 pub(crate) mod vouching;
 
-pub(crate) use errors::code_of;
 pub(crate) use groups::{listed, listings, question as group_question};
 
 use bytes::Bytes;
@@ -39,6 +37,7 @@ use crate::host::ShardHost;
 use crate::host::components::Clients;
 use crate::host::connection::{Connection, Phase};
 use crate::host::dispatch::Flow;
+use crate::host::error_codes::code_of;
 use crate::host::mail::{Mail, Question};
 use crate::host::requester::Requester;
 use crate::native::fence::fence_native;
@@ -160,7 +159,7 @@ fn handle_native_frame(
         return Flow::Next;
     }
     let is_stranger = host.clients.is_stranger(from);
-    if is_stranger && api != Some(Api::Vouch) && turn_unseated_away(host, now, from, frame) {
+    if is_stranger && api != Some(Api::Vouch) && turn_unseated_away(&mut host.context(), now, from, frame) {
         return Flow::Next;
     }
     if is_stranger && !matches!(api, Some(Api::Hello | Api::Login | Api::Vouch)) {
@@ -182,7 +181,7 @@ fn handle_native_frame(
         return Flow::Next;
     }
     if let Some(api) = api
-        && (fence_native(host, now.mono, from, frame, api) || !may_ask(host, from, frame, api))
+        && (fence_native(host, now.mono, from, frame, api) || !may_ask(&mut host.context(), from, frame, api))
     {
         return Flow::Next;
     }
@@ -191,7 +190,7 @@ fn handle_native_frame(
         return Flow::Wait;
     }
     match api {
-        Some(Api::Hello) => native_hello(host, now, from, frame),
+        Some(Api::Hello) => native_hello(&mut host.context(), now, from, frame),
         Some(Api::Produce | Api::ProduceToLeader) => native_produce(host, now, from, frame, effects),
         Some(Api::Fetch) => native_fetch(host, now.mono, from, frame, effects),
         Some(Api::ListOffsets) => native_list_offsets(host, from, frame, effects),
@@ -203,18 +202,20 @@ fn handle_native_frame(
         Some(Api::HotPartitions) => native_hot(host, from, frame, effects),
         Some(Api::Metadata | Api::Leaders) => native_metadata(host, from, frame),
         Some(Api::ListTopics) => native_list_topics(host, from, frame),
-        Some(Api::DescribeTopic) => native_describe_topic(host, from, frame),
+        Some(Api::DescribeTopic) => native_describe_topic(&mut host.context(), from, frame),
         Some(Api::CreateTopic | Api::CreateTopicWithReplicas) => {
             native_create_topic(host, now.mono, from, frame, effects)
         }
         Some(Api::AlterTopic) => native_alter_topic(host, from, frame, effects),
         Some(Api::AddPartitions) => native_add_partitions(host, now.mono, from, frame, effects),
         Some(Api::DeleteTopic) => native_delete_topic(host, now.mono, from, frame, effects),
-        Some(Api::Login) => native_login(host, now.mono, from, frame),
-        Some(Api::Vouch) => native_vouch(host, now.mono, from, frame),
-        Some(Api::CheckPassword) => native_check_password(host, now.mono, from, frame, effects),
+        Some(Api::Login) => native_login(&mut host.context(), now.mono, from, frame),
+        Some(Api::Vouch) => native_vouch(&mut host.context(), now.mono, from, frame),
+        Some(Api::CheckPassword) => {
+            native_check_password(&mut host.context(), now.mono, from, frame, effects)
+        }
         Some(Api::AlterUser) => native_alter_user(host, from, frame, effects),
-        Some(Api::ListUsers) => native_list_users(host, from, frame),
+        Some(Api::ListUsers) => native_list_users(&mut host.context(), from, frame),
         Some(Api::AlterAcls) => native_alter_acls(host, from, frame, effects),
         Some(Api::ListAcls) => native_list_acls(host, from, frame),
         Some(Api::AlterQuota) => native_alter_quota(host, from, frame, effects),

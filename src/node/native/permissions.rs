@@ -1,14 +1,10 @@
 //! Authorizes requests on the native port, and handles the API that alters ACLs.
 
-use core::fmt::Display;
-
 use bytes::Bytes;
 use ringmain_access::permissions::{AlterAcls, Operation, Resource};
 use ringmain_coordinators::groups::Request;
 use ringmain_metadata::controller::Command;
 use ringmain_shard::effect::Effects;
-use ringmain_shard::reason::Reason;
-use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::{self, Api, Frame};
 use ringmain_wire::native::groups::CommittedOffsetsResponse;
@@ -18,43 +14,53 @@ use super::Form;
 use super::decode;
 use super::refuse;
 use super::registry::{self, Need};
-use crate::data::PartError;
 use crate::host::ShardHost;
 use crate::host::components::Clients;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::host::permissions::words;
 use crate::host::requester::Requester;
+use crate::host::views::{Authorizer, RequestContext};
 
 /// Whether a client may use this API at all. If not, responds with an error.
-pub(super) fn may_ask(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>, api: Api) -> bool {
+pub(super) fn may_ask(
+    context: &mut RequestContext<'_>,
+    from: &Requester,
+    frame: &Frame<'_>,
+    api: Api,
+) -> bool {
     match registry::row(api).0 {
         Need::Nothing | Need::Named => true,
-        Need::Cluster(operation) => may(host, from, frame, operation, Resource::CLUSTER),
+        Need::Cluster(operation) => may(context, from, frame, operation, Resource::CLUSTER),
     }
 }
 
 /// Whether a client may perform an operation. If not, responds with an error.
 pub(super) fn may(
-    host: &mut ShardHost,
+    context: &mut RequestContext<'_>,
     from: &Requester,
     frame: &Frame<'_>,
     operation: Operation,
     resource: Resource<'_>,
 ) -> bool {
-    let is_permitted = host.permits(from, &name_of(frame), operation, resource);
+    let is_permitted = context.authorizer().permits(from, &name_of(frame), operation, resource);
     if !is_permitted {
-        refuse_permission(&mut host.clients, from, frame, &words(from, operation, resource));
+        refuse_permission(context.clients, from, frame, &words(from, operation, resource));
     }
     is_permitted
 }
 
 /// Whether a client may create a topic. If not, responds with an error.
-pub(super) fn may_create(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>, name: &str) -> bool {
-    let is_permitted = host.permits_topic(from, &name_of(frame), name);
+pub(super) fn may_create(
+    context: &mut RequestContext<'_>,
+    from: &Requester,
+    frame: &Frame<'_>,
+    name: &str,
+) -> bool {
+    let is_permitted = context.authorizer().permits_topic(from, &name_of(frame), name);
     if !is_permitted {
         refuse_permission(
-            &mut host.clients,
+            context.clients,
             from,
             frame,
             &words(from, Operation::Create, Resource::topic(name)),
@@ -69,12 +75,12 @@ pub(super) fn refuse_permission(clients: &mut Clients, from: &Requester, frame: 
 
 /// Whether a client may make this request for a group and the topics that it names. If not, responds with an error.
 pub(super) fn may_ask_group(
-    host: &mut ShardHost,
+    context: &mut RequestContext<'_>,
     from: &Requester,
     frame: &Frame<'_>,
     ask: &Request,
 ) -> bool {
-    if host.judge().is_open() {
+    if context.authorizer().judge().is_open() {
         return true;
     }
     let (of_group, of_topics, topics): (_, _, Vec<&str>) = match ask {
@@ -108,13 +114,13 @@ pub(super) fn may_ask_group(
     let mut topics = topics;
     topics.sort_unstable();
     topics.dedup();
-    may(host, from, frame, of_group, group)
-        && topics.into_iter().all(|topic| may(host, from, frame, of_topics, Resource::topic(topic)))
+    may(context, from, frame, of_group, group)
+        && topics.into_iter().all(|topic| may(context, from, frame, of_topics, Resource::topic(topic)))
 }
 
 /// Removes the offsets of topics that the client may not see from an encoded group response, which may come from another node.
-pub(crate) fn without_hidden_offsets(host: &ShardHost, from: &Requester, answer: Bytes) -> Bytes {
-    let judge = host.judge();
+pub(crate) fn without_hidden_offsets(authorizer: Authorizer<'_>, from: &Requester, answer: Bytes) -> Bytes {
+    let judge = authorizer.judge();
     if !judge.is_strict() {
         return answer;
     }
@@ -126,29 +132,6 @@ pub(crate) fn without_hidden_offsets(host: &ShardHost, from: &Requester, answer:
     let count = body.offsets.len();
     body.offsets.retain(|offset| judge.shows(from, Resource::topic(&offset.topic)));
     if body.offsets.len() == count { answer } else { Form::of(&told).encode(&body) }
-}
-
-/// Returns why a client may not perform an operation on a partition's records, if so. Native requests name topics by ID.
-pub(crate) fn refuse_records(
-    host: &ShardHost,
-    from: &Requester,
-    api: &dyn Display,
-    operation: Operation,
-    partition: PartitionId,
-) -> Option<PartError> {
-    if host.withholds_records(from) {
-        return Some(Reason::NotLeader.into());
-    }
-    if host.judge().is_open() {
-        return None;
-    }
-    // Another shard may already know a topic that this one does not.
-    let Some(topic) = host.state.catalog.topic_of(partition) else {
-        return Some(host.state.why_unknown().into());
-    };
-    let topic = Resource::topic(&topic.name);
-    let is_permitted = host.permits(from, api, operation, topic);
-    (!is_permitted).then(|| PartError::because(Reason::NotPermitted, words(from, operation, topic)))
 }
 
 pub(super) fn native_alter_acls(

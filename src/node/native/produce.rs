@@ -15,16 +15,18 @@ use ringmain_wire::native::messages::{
     ProducedPart as NativePart,
 };
 
-use super::permissions::refuse_records;
+use super::Form;
 use super::refuse;
 use super::refuse_body;
-use super::{Form, code_of};
+use crate::data::permissions::refuse_records;
 use crate::data::{Acks, Order, PartError, ProducePart, ProducedPart};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
+use crate::host::error_codes::code_of;
 use crate::host::mail::Mail;
 use crate::host::requester::Requester;
 use crate::host::requests::PARTS_MAX;
+use crate::host::views::Authorizer;
 
 const _: () = assert!(PRODUCE_PARTS_MAX <= PARTS_MAX);
 
@@ -43,7 +45,7 @@ pub(super) fn native_produce(
         }
     };
     if request.acks == ACKS_CHECK_ONLY {
-        let response = match refuse_write(host, from, request) {
+        let response = match refuse_write(host.authorizer(), from, request) {
             Some(refusal) => Form::of(frame).refuse(&refusal),
             None => Form::of(frame).produced(Vec::new()),
         };
@@ -93,15 +95,19 @@ impl Form {
 }
 
 /// Returns an error unless the client may write to every topic that the request names.
-fn refuse_write(host: &ShardHost, from: &Requester, request: &ArchivedProduceRequest) -> Option<Refusal> {
+fn refuse_write(
+    authorizer: Authorizer<'_>,
+    from: &Requester,
+    request: &ArchivedProduceRequest,
+) -> Option<Refusal> {
     request.parts.iter().find_map(|part| {
         let partition = PartitionId::new(TopicId(part.topic.0), PartitionIndex(part.partition.0.to_native()));
         if let Some(PartError { reason, message, .. }) =
-            refuse_records(host, from, &Api::Produce, Operation::Write, partition)
+            refuse_records(authorizer, from, &Api::Produce, Operation::Write, partition)
         {
             return Some(Refusal { reason, message: message.unwrap_or_else(|| reason.to_string()) });
         }
-        let topic = host.state.catalog.topic_of(partition).filter(|topic| topic.is_internal())?;
+        let topic = authorizer.state.catalog.topic_of(partition).filter(|topic| topic.is_internal())?;
         let message = format!("topic {:?} is internal; it can be read but not written to", topic.name);
         Some(Refusal { reason: Reason::InvalidTopicName, message })
     })

@@ -40,7 +40,7 @@ pub(super) fn native_init_producer(
         );
         return Flow::Next;
     }
-    if !host.permits_producer(from, &Api::InitProducer) {
+    if !host.authorizer().permits_producer(from, &Api::InitProducer) {
         let words = words(from, Operation::Write, Resource::topic(ANY));
         refuse(
             &mut host.clients,

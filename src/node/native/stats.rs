@@ -14,16 +14,18 @@ use ringmain_wire::native::messages::{
     DescribeTopicRequest, StagesResponse, StatsRequest, StatsResponse, TopicSize, TopicSizesResponse,
 };
 
+use super::Form;
 use super::decode;
 use super::hot::hot_partitions;
 use super::permissions::may;
 use super::refuse;
-use super::{Form, code_of};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
+use crate::host::error_codes::code_of;
 use crate::host::mail::{Mail, Question};
 use crate::host::requester::Requester;
 use crate::host::stats::ShardReports;
+use crate::host::views::Authorizer;
 
 pub(super) fn native_stats(
     host: &mut ShardHost,
@@ -72,14 +74,18 @@ pub(super) fn native_topic_sizes(
 }
 
 /// Sums the sizes by topic, for the topics that the client may see.
-fn topic_sizes(host: &ShardHost, from: &Requester, sizes: Vec<(PartitionId, u64)>) -> TopicSizesResponse {
+fn topic_sizes(
+    authorizer: Authorizer<'_>,
+    from: &Requester,
+    sizes: Vec<(PartitionId, u64)>,
+) -> TopicSizesResponse {
     let mut by_topic: BTreeMap<TopicId, u64> = BTreeMap::new();
     for (partition, bytes) in sizes {
         *by_topic.entry(partition.topic).or_default() += bytes;
     }
     let is_shown = |id: &TopicId| {
-        let topic = host.state.catalog.by_id(*id);
-        topic.is_some_and(|topic| host.judge().shows(from, Resource::topic(&topic.name)))
+        let topic = authorizer.state.catalog.by_id(*id);
+        topic.is_some_and(|topic| authorizer.judge().shows(from, Resource::topic(&topic.name)))
     };
     let shown = by_topic.into_iter().filter(|(id, _)| is_shown(id));
     TopicSizesResponse { topics: shown.map(|(id, bytes)| TopicSize { id, bytes }).collect() }
@@ -95,10 +101,10 @@ pub(super) fn native_describe_replicas(
     let Some(DescribeTopicRequest { name }) = decode(&mut host.clients, from, frame) else {
         return Flow::Next;
     };
-    if !may(host, from, frame, Operation::Describe, Resource::topic(&name)) {
+    if !may(&mut host.context(), from, frame, Operation::Describe, Resource::topic(&name)) {
         return Flow::Next;
     }
-    let Some(topic) = host.topic_named_for(from, &name).map(|topic| topic.id) else {
+    let Some(topic) = host.state.topic_named_for(from, &name).map(|topic| topic.id) else {
         let Refusal { reason, message } = host.state.refuse_unknown_topic(&name);
         refuse(
             &mut host.clients,
@@ -115,7 +121,7 @@ pub(super) fn native_describe_replicas(
 }
 
 pub(crate) fn native_reports(
-    host: &ShardHost,
+    authorizer: Authorizer<'_>,
     from: &Requester,
     form: Form,
     question: Question,
@@ -126,23 +132,23 @@ pub(crate) fn native_reports(
         Question::Drivers => form.encode(&reports.drivers),
         Question::Layout { .. } => form.encode(&*reports.layout),
         Question::Loss => form.encode(&*reports.loss),
-        Question::Replicas(topic) => match host.state.catalog.by_id(topic) {
-            Some(topic) => form.encode(&host.state.topic_replicas(topic, reports.replicas)),
+        Question::Replicas(topic) => match authorizer.state.catalog.by_id(topic) {
+            Some(topic) => form.encode(&authorizer.state.topic_replicas(topic, reports.replicas)),
             None => {
                 let message = "the topic was deleted meanwhile".to_owned();
                 form.refuse(&Refusal { reason: Reason::UnknownTopicOrPartition, message })
             }
         },
         Question::Stats => form.encode(&StatsResponse {
-            cluster_id: host.state.cluster_id(),
-            node: host.state.identity.node,
+            cluster_id: authorizer.state.cluster_id(),
+            node: authorizer.state.identity.node,
             broker_version: env!("CARGO_PKG_VERSION").to_owned(),
             shards: reports.stats,
         }),
         Question::Stages => form.encode(&StagesResponse { shards: reports.stages }),
-        Question::Sizes => form.encode(&topic_sizes(host, from, reports.sizes)),
+        Question::Sizes => form.encode(&topic_sizes(authorizer, from, reports.sizes)),
         Question::Heat { this_node_only } => {
-            form.encode(&hot_partitions(host, from, this_node_only, reports.heat))
+            form.encode(&hot_partitions(authorizer, from, this_node_only, reports.heat))
         }
         Question::Quorum => unreachable!("no native client asks for that"),
     }

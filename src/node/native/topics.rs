@@ -17,54 +17,53 @@ use ringmain_wire::native::messages::{
     DeleteTopicResponse, DescribeTopicRequest, PartitionMetadata, TopicDescription, TopicMetadata,
 };
 
+use super::Form;
 use super::decode;
 use super::permissions::may;
 use super::permissions::may_create;
 use super::refuse;
 use super::reply;
-use super::{Form, code_of};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::dispatch::Flow;
+use crate::host::error_codes::code_of;
 use crate::host::mail::Mail;
 use crate::host::permissions::internal_topics::shows_setting;
 use crate::host::requester::Requester;
+use crate::host::views::{Authorizer, RequestContext};
 
 /// The leader ID in the description of a partition that currently has no leader.
 const NO_LEADER: NodeId = NodeId(u32::MAX);
 
 /// Whether this node may not know all topics yet. If so, tells the client to retry.
-pub(super) fn refuses_to_list(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> bool {
-    let refusal = host.state.refuse_to_list();
+pub(super) fn refuses_to_list(context: &mut RequestContext<'_>, from: &Requester, frame: &Frame<'_>) -> bool {
+    let refusal = context.state.refuse_to_list();
     if let Some(Refusal { reason, message }) = &refusal {
-        refuse(
-            &mut host.clients,
-            from,
-            frame.header.api,
-            frame.header.correlation,
-            code_of(*reason),
-            message,
-        );
+        refuse(context.clients, from, frame.header.api, frame.header.correlation, code_of(*reason), message);
     }
     refusal.is_some()
 }
 
-pub(super) fn native_describe_topic(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
-    let Some(request) = decode::<DescribeTopicRequest>(&mut host.clients, from, frame) else {
+pub(super) fn native_describe_topic(
+    context: &mut RequestContext<'_>,
+    from: &Requester,
+    frame: &Frame<'_>,
+) -> Flow {
+    let Some(request) = decode::<DescribeTopicRequest>(context.clients, from, frame) else {
         return Flow::Next;
     };
-    if !may(host, from, frame, Operation::Describe, Resource::topic(&request.name)) {
+    if !may(context, from, frame, Operation::Describe, Resource::topic(&request.name)) {
         return Flow::Next;
     }
-    match host.topic_named(&request.name) {
+    match context.state.topic_named(&request.name) {
         Some(topic) => {
-            let description = description(host, from, topic);
-            reply(&mut host.clients, from, frame, &description)
+            let description = description(context.authorizer(), from, topic);
+            reply(context.clients, from, frame, &description)
         }
         None => {
-            let Refusal { reason, message } = host.state.refuse_unknown_topic(&request.name);
+            let Refusal { reason, message } = context.state.refuse_unknown_topic(&request.name);
             refuse(
-                &mut host.clients,
+                context.clients,
                 from,
                 frame.header.api,
                 frame.header.correlation,
@@ -86,7 +85,7 @@ pub(super) fn native_create_topic(
     let Some(request) = decode::<CreateTopicRequest>(&mut host.clients, from, frame) else {
         return Flow::Next;
     };
-    if !may_create(host, from, frame, &request.name) {
+    if !may_create(&mut host.context(), from, frame, &request.name) {
         return Flow::Next;
     }
     // Clients that predate clusters send 1 when no replication factor was specified, so it means the cluster's default.
@@ -112,7 +111,7 @@ pub(super) fn native_alter_topic(
         return Flow::Next;
     };
     let AlterTopicRequest { name, set, unset } = request;
-    if !may(host, from, frame, Operation::AlterConfigs, Resource::topic(&name)) {
+    if !may(&mut host.context(), from, frame, Operation::AlterConfigs, Resource::topic(&name)) {
         return Flow::Next;
     }
     let command = Command::Alter(AlterTopic { name, set, unset, ..AlterTopic::default() });
@@ -129,7 +128,7 @@ pub(super) fn native_add_partitions(
     let Some(request) = decode::<AddPartitionsRequest>(&mut host.clients, from, frame) else {
         return Flow::Next;
     };
-    if !may(host, from, frame, Operation::Alter, Resource::topic(&request.name)) {
+    if !may(&mut host.context(), from, frame, Operation::Alter, Resource::topic(&request.name)) {
         return Flow::Next;
     }
     let command =
@@ -147,7 +146,7 @@ pub(super) fn native_delete_topic(
     let Some(request) = decode::<DeleteTopicRequest>(&mut host.clients, from, frame) else {
         return Flow::Next;
     };
-    if !may(host, from, frame, Operation::Delete, Resource::topic(&request.name)) {
+    if !may(&mut host.context(), from, frame, Operation::Delete, Resource::topic(&request.name)) {
         return Flow::Next;
     }
     let command = Command::Delete(DeleteTopic { name: request.name, id: None });
@@ -182,14 +181,14 @@ fn change_partitions(
 
 /// Encodes the response to a controller request. Every native request has exactly one decision.
 pub(crate) fn native_decision(
-    host: &ShardHost,
+    authorizer: Authorizer<'_>,
     from: &Requester,
     form: Form,
     decisions: Vec<Decision>,
 ) -> Bytes {
     match decisions.into_iter().next().expect("one was asked for") {
-        Ok(Decided::Topic(topic)) => match host.state.catalog.by_id(topic) {
-            Some(topic) => form.encode(&description(host, from, topic)),
+        Ok(Decided::Topic(topic)) => match authorizer.state.catalog.by_id(topic) {
+            Some(topic) => form.encode(&description(authorizer, from, topic)),
             None => {
                 let message = "the topic was deleted meanwhile".to_owned();
                 form.refuse(&Refusal { reason: Reason::UnknownTopicOrPartition, message })
@@ -205,7 +204,7 @@ pub(crate) fn native_decision(
             form.encode(&())
         }
         Ok(Decided::Valid) => form.encode(&TopicDescription {
-            replication_factor: replicas_by_default(&host.state.catalog),
+            replication_factor: replicas_by_default(&authorizer.state.catalog),
             ..TopicDescription::default()
         }),
         Ok(Decided::ProducerIds(_)) => unreachable!("producer ids are asked for by the shard itself"),
@@ -223,16 +222,17 @@ pub(super) fn topic_metadata(state: &ShardState, topic: &Topic) -> TopicMetadata
 }
 
 /// Describes a topic, with the settings that the client may see.
-fn description(host: &ShardHost, from: &Requester, topic: &Topic) -> TopicDescription {
-    let shown = topic.configs.iter().filter(|(key, _)| shows_setting(host.judge(), from, &topic.name, key));
+fn description(authorizer: Authorizer<'_>, from: &Requester, topic: &Topic) -> TopicDescription {
+    let shown =
+        topic.configs.iter().filter(|(key, _)| shows_setting(authorizer.judge(), from, &topic.name, key));
     let config = |(key, value): (&String, &String)| ConfigEntry { key: key.clone(), value: value.clone() };
     TopicDescription {
         name: topic.name.clone(),
         id: topic.id,
         replication_factor: topic.replication_factor,
-        partitions: partition_metadata(&host.state, topic)
+        partitions: partition_metadata(authorizer.state, topic)
             .into_iter()
-            .map(|part| with_leader(&host.state, topic, part))
+            .map(|part| with_leader(authorizer.state, topic, part))
             .collect(),
         configs: shown.map(config).collect(),
     }

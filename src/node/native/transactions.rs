@@ -21,9 +21,9 @@ use super::decode;
 use super::permissions::may;
 use super::permissions::may_ask_group;
 use super::permissions::refuse_permission;
-use super::permissions::refuse_records;
 use super::refuse;
 use super::{Form, groups};
+use crate::data::permissions::refuse_records;
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::requester::Requester;
@@ -84,7 +84,7 @@ pub(super) fn native_list_transactions(host: &mut ShardHost, from: &Requester, f
 
 fn native_wish(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>, id: &str, wish: Wish) -> Flow {
     let operation = if wish == Wish::Describe { Operation::Describe } else { Operation::Write };
-    if !may(host, from, frame, operation, Resource::transactional_id(id)) {
+    if !may(&mut host.context(), from, frame, operation, Resource::transactional_id(id)) {
         return Flow::Next;
     }
     let question = host.address(Reach::Cluster, id, wish);
@@ -100,10 +100,16 @@ pub(super) fn native_produce_in_transaction(
     let Some(ProduceInTransactionRequest { id, partition }) = decode(&mut host.clients, from, frame) else {
         return Flow::Next;
     };
-    if !may(host, from, frame, Operation::Write, Resource::transactional_id(&id)) {
+    if !may(&mut host.context(), from, frame, Operation::Write, Resource::transactional_id(&id)) {
         return Flow::Next;
     }
-    let question = match refuse_records(host, from, &Api::ProduceInTransaction, Operation::Write, partition) {
+    let question = match refuse_records(
+        host.authorizer(),
+        from,
+        &Api::ProduceInTransaction,
+        Operation::Write,
+        partition,
+    ) {
         None => Errand::append(partition, id, frame.payload),
         Some(error) if error.reason == Reason::NotPermitted => {
             refuse_permission(&mut host.clients, from, frame, &error.message.unwrap_or_default());
@@ -131,8 +137,8 @@ pub(super) fn native_commit_in_transaction(
     };
     let original = host.state.cluster.is_some().then(|| commit.clone());
     let commit = groups::commit(commit);
-    if !may(host, from, frame, Operation::Write, Resource::transactional_id(&id))
-        || !may_ask_group(host, from, frame, &Request::Commit(commit.clone()))
+    if !may(&mut host.context(), from, frame, Operation::Write, Resource::transactional_id(&id))
+        || !may_ask_group(&mut host.context(), from, frame, &Request::Commit(commit.clone()))
     {
         return Flow::Next;
     }

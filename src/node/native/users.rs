@@ -17,6 +17,7 @@ use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::host::requester::Requester;
+use crate::host::views::RequestContext;
 
 pub(super) fn native_alter_user(
     host: &mut ShardHost,
@@ -46,7 +47,11 @@ pub(super) fn native_alter_user(
     }
 }
 
-pub(super) fn native_list_users(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
-    let users = host.state.catalog.users().iter().map(|(name, user)| user.describe(name)).collect();
-    reply(&mut host.clients, from, frame, &UsersResponse { users })
+pub(super) fn native_list_users(
+    context: &mut RequestContext<'_>,
+    from: &Requester,
+    frame: &Frame<'_>,
+) -> Flow {
+    let users = context.state.catalog.users().iter().map(|(name, user)| user.describe(name)).collect();
+    reply(context.clients, from, frame, &UsersResponse { users })
 }

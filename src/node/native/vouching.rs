@@ -3,6 +3,8 @@
 use core::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
+use crate::host::logins::login_stamp;
+use crate::host::views::{Authorizer, RequestContext};
 use bytes::Bytes;
 use ringmain_access::login::{Demand, Way};
 use ringmain_access::scram::Refusal;
@@ -20,7 +22,6 @@ use super::decode;
 use super::login::told;
 use super::refuse;
 use super::reply;
-use crate::host::ShardHost;
 use crate::host::connection::Connection;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
@@ -29,12 +30,17 @@ use crate::host::requester::Requester;
 /// The error message for any other client.
 const NOT_FOR_CLIENTS: &str = "only the HTTP gateway of this node may act for others";
 
-pub(super) fn native_vouch(host: &mut ShardHost, now: Mono, from: &Requester, frame: &Frame<'_>) -> Flow {
-    let Some(VouchRequest { secret, caller }) = decode(&mut host.clients, from, frame) else {
+pub(super) fn native_vouch(
+    context: &mut RequestContext<'_>,
+    now: Mono,
+    from: &Requester,
+    frame: &Frame<'_>,
+) -> Flow {
+    let Some(VouchRequest { secret, caller }) = decode(context.clients, from, frame) else {
         return Flow::Next;
     };
     let stamp =
-        host.access.login_desk.logins.voucher.as_ref().and_then(|voucher| voucher.check_proof(&secret.0));
+        context.access.login_desk.logins.voucher.as_ref().and_then(|voucher| voucher.check_proof(&secret.0));
     let vouched = if let Some(stamp) = stamp {
         match caller {
             None => Ok((None, None, None)),
@@ -44,7 +50,11 @@ pub(super) fn native_vouch(host: &mut ShardHost, now: Mono, from: &Requester, fr
                 let logged_in = user.clone().filter(|_| !has_certificate);
                 let session = logged_in.map(|user| Session::new(user, Way::Plain, now, None));
                 let is_known = user.is_some() && has_certificate;
-                let known = if is_known { Ok(()) } else { check_vouched_user(host, user.as_deref(), stamp) };
+                let known = if is_known {
+                    Ok(())
+                } else {
+                    check_vouched_user(context.authorizer(), user.as_deref(), stamp)
+                };
                 known.map(|()| (Some(address_of(address)), user, session)).map_err(told)
             }
         }
@@ -53,14 +63,14 @@ pub(super) fn native_vouch(host: &mut ShardHost, now: Mono, from: &Requester, fr
     };
     match vouched {
         Ok((address, user, session)) => {
-            let connection = host.clients.connections.entry(from.connection);
+            let connection = context.clients.connections.entry(from.connection);
             connection.and_modify(|connection| connection.vouch(address, user, session));
-            host.access.login_desk.seating.handle_vouched(from.connection);
-            reply(&mut host.clients, from, frame, &())
+            context.access.login_desk.seating.handle_vouched(from.connection);
+            reply(context.clients, from, frame, &())
         }
         Err((code, problem)) => {
-            refuse(&mut host.clients, from, frame.header.api, frame.header.correlation, code, problem);
-            host.clients.connections.entry(from.connection).and_modify(Connection::close);
+            refuse(context.clients, from, frame.header.api, frame.header.correlation, code, problem);
+            context.clients.connections.entry(from.connection).and_modify(Connection::close);
             Flow::Next
         }
     }
@@ -68,20 +78,20 @@ pub(super) fn native_vouch(host: &mut ShardHost, now: Mono, from: &Requester, fr
 
 /// Checks that a caller whom the gateway last authenticated as `user` may still be served. `stamp` represents the password that it
 /// presented.
-fn check_vouched_user(host: &ShardHost, user: Option<&str>, stamp: &[u8]) -> Result<(), Refusal> {
+fn check_vouched_user(authorizer: Authorizer<'_>, user: Option<&str>, stamp: &[u8]) -> Result<(), Refusal> {
     let is_served = match user {
-        Some(name) => login_stamp(host, name).is_some_and(|current| current.0 == stamp),
-        None => host.access.login_desk.logins.demand != Demand::Required,
+        Some(name) => login_stamp(authorizer, name).is_some_and(|current| current.0 == stamp),
+        None => authorizer.access.login_desk.logins.demand != Demand::Required,
     };
     match is_served {
         true => Ok(()),
-        false if host.state.may_lack_topics() => Err(Refusal::NotNow),
+        false if authorizer.state.may_lack_topics() => Err(Refusal::NotNow),
         false => Err(Refusal::WrongProof),
     }
 }
 
 pub(super) fn native_check_password(
-    host: &mut ShardHost,
+    context: &mut RequestContext<'_>,
     now: Mono,
     from: &Requester,
     frame: &Frame<'_>,
@@ -90,7 +100,7 @@ pub(super) fn native_check_password(
     let header = frame.header;
     if !from.is_node_itself {
         refuse(
-            &mut host.clients,
+            context.clients,
             from,
             header.api,
             header.correlation,
@@ -99,14 +109,13 @@ pub(super) fn native_check_password(
         );
         return Flow::Next;
     }
-    let Some(CheckPasswordRequest { address, user, password, stamp }) =
-        decode(&mut host.clients, from, frame)
+    let Some(CheckPasswordRequest { address, user, password, stamp }) = decode(context.clients, from, frame)
     else {
         return Flow::Next;
     };
-    if stamp.is_some() && stamp == login_stamp(host, &user) {
+    if stamp.is_some() && stamp == login_stamp(context.authorizer(), &user) {
         return reply(
-            &mut host.clients,
+            context.clients,
             from,
             frame,
             &CheckPasswordResponse { stamp: stamp.unwrap_or_default() },
@@ -115,27 +124,19 @@ pub(super) fn native_check_password(
     let caller = from.clone().asking_for(address_of(address));
     let checked = match str::from_utf8(&password.0) {
         // The caller logged in earlier, and the user's credentials have changed since.
-        Ok("") if stamp.is_some() && host.state.may_lack_topics() => Err(Refusal::NotNow),
+        Ok("") if stamp.is_some() && context.state.may_lack_topics() => Err(Refusal::NotNow),
         Ok("") if stamp.is_some() => Err(Refusal::WrongProof),
         Ok(password) => {
             let form = Form::of(frame).into();
-            host.check_callers_password(now, caller, form, (&user, password), effects)
+            context.check_callers_password(now, caller, form, (&user, password), effects)
         }
         Err(_) => Err(Refusal::Malformed),
     };
     if let Err(refusal) = checked {
         let (code, problem) = told(refusal);
-        refuse(&mut host.clients, from, header.api, header.correlation, code, problem);
+        refuse(context.clients, from, header.api, header.correlation, code, problem);
     }
     Flow::Next
-}
-
-/// Returns a digest of all of a user's current credentials, or `None` if there is no such user.
-pub(crate) fn login_stamp(host: &ShardHost, name: &str) -> Option<Hidden> {
-    let user = host.state.catalog.users().get(name).filter(|user| !user.logins.is_empty())?;
-    let keys = user.logins.values().map(|kept| kept.keys().0);
-    let texts: Vec<&[u8]> = core::iter::once(name.as_bytes()).chain(keys).collect();
-    Some(Hidden(host.access.login_desk.logins.voucher.as_ref()?.digest(&texts).as_ref().to_vec()))
 }
 
 impl Form {
@@ -205,7 +206,10 @@ mod tests {
     ) -> Result<ConnectionId, ErrorCode> {
         let connection = node.greet(0);
         node.take_sent(connection);
-        let stamp = caller.flatten().and_then(|user| login_stamp(node.shard(0), user)).unwrap_or_default();
+        let stamp = caller
+            .flatten()
+            .and_then(|user| login_stamp(node.shard(0).authorizer(), user))
+            .unwrap_or_default();
         let has_certificate = caller.flatten().is_some_and(|user| user.starts_with("CN="));
         let caller = caller.map(|user| VouchedCaller {
             address: THERE,
@@ -291,7 +295,7 @@ mod tests {
         }
         assert_eq!(node.shard(0).access.login_desk.failed(), 3);
         assert!(!node.is_closed(of_node), "others ask there, too");
-        let stamp = login_stamp(node.shard(0), "ann");
+        let stamp = login_stamp(node.shard(0).authorizer(), "ann");
         let known = CheckPasswordRequest { stamp, ..check("") };
         assert_eq!(ask(&mut node, of_node, Api::CheckPassword, &known), Ok(()));
         let of_ann = vouch(&mut node, SECRET, Some(Some("ann"))).unwrap();

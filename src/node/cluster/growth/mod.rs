@@ -31,8 +31,6 @@ use super::Cluster;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
-use crate::kafka::Electing;
-use crate::kafka::elect_leaders::poll_electing;
 use crate::metadata::post::MetadataPost;
 use crate::peer::{Kind, Peer, PeerAddress, PeerFrame, encode};
 
@@ -69,8 +67,6 @@ pub(crate) struct Growth {
     /// Used on shard 0 only.
     steward: Steward,
     lagging: Lagging,
-    /// Kafka clients that wait for the leader elections they requested.
-    pub(crate) electing: Vec<Electing>,
     looked_at: Mono,
     counted_at: Mono,
 }
@@ -108,7 +104,14 @@ impl Growth {
 
 impl ShardHost {
     /// Runs this module's work for an iteration, after the cluster has applied its metadata.
-    pub(crate) fn poll_growth(&mut self, now: Now, effects: &mut Effects<Mail>) {
+    ///
+    /// Calls `on_check` with every periodic check, before this node acts on its own removal from the cluster.
+    pub(crate) fn poll_growth(
+        &mut self,
+        now: Now,
+        effects: &mut Effects<Mail>,
+        on_check: impl FnOnce(&mut Self, Mono),
+    ) {
         self.poll_claim(now.mono, effects);
         self.state.poll_name();
         self.poll_applicants(now, effects);
@@ -128,7 +131,7 @@ impl ShardHost {
         }
         self.state.growth.relocation.try_again();
         self.tell_moves(counts);
-        poll_electing(self, now.mono);
+        on_check(self, now.mono);
         if self.state.identity.shard == ShardId(0) {
             self.look_for_dismissal(effects);
             self.state.growth.progress.look(now.mono, &self.state.catalog);

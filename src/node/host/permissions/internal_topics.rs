@@ -8,11 +8,15 @@ use ringmain_metadata::group_settings::group_of_key;
 use ringmain_shard::reason::Reason;
 
 use super::{Judge, words};
-use crate::host::ShardHost;
 use crate::host::requester::Requester;
+use crate::host::views::Authorizer;
 
 /// Returns why this client may not send a command to the controller even though it has the ACL that the API requires.
-pub(crate) fn refuse_command(host: &ShardHost, from: &Requester, command: &Command) -> Option<Refusal> {
+pub(crate) fn refuse_command(
+    authorizer: Authorizer<'_>,
+    from: &Requester,
+    command: &Command,
+) -> Option<Refusal> {
     if let Some(refusal) = command.refuse_to_clients() {
         return Some(refusal);
     }
@@ -27,7 +31,8 @@ pub(crate) fn refuse_command(host: &ShardHost, from: &Requester, command: &Comma
             let keys = alter.set.iter().map(|entry| &entry.key).chain(&alter.unset);
             let mut groups = keys.filter_map(|key| group_of_key(&alter.name, key)).map(Resource::group);
             let operation = Operation::AlterConfigs;
-            let denied = groups.find(|&group| !host.permits(from, &"AlterConfigs", operation, group))?;
+            let denied =
+                groups.find(|&group| !authorizer.permits(from, &"AlterConfigs", operation, group))?;
             Some(Refusal { reason: Reason::NotPermitted, message: words(from, operation, denied) })
         }
         _ => None,

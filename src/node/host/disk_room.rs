@@ -28,7 +28,7 @@ impl DiskRoom {
     }
 
     /// Returns the total and free space as Kafka reports them: -1 before the first sample.
-    pub(super) fn told(&self) -> (i64, i64) {
+    pub(crate) fn told(&self) -> (i64, i64) {
         let [total, free] = self.0.each_ref().map(|bytes| bytes.load(Ordering::Relaxed));
         let bytes = |bytes| i64::try_from(bytes).unwrap_or(i64::MAX);
         if total == 0 { (-1, -1) } else { (bytes(total), bytes(free)) }

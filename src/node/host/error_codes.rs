@@ -1,4 +1,5 @@
-//! Maps internal reasons to native error codes. Released clients know the set of codes, so none is ever added.
+//! Maps internal reasons to the error codes that native clients and other nodes receive. Released clients know the set of codes, so none
+//! is ever added.
 
 use ringmain_shard::reason::Reason;
 use ringmain_wire::native::errors::ErrorCode;
