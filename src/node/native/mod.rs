@@ -22,7 +22,7 @@ pub(crate) mod stats;
 pub(crate) mod topics;
 mod transactions;
 mod users;
-pub(crate) mod vouching;
+mod vouching;
 
 pub(crate) use groups::{listed, listings, question as group_question};
 
