@@ -23,9 +23,9 @@ fn commit() -> Option<String> {
         return None;
     }
     // Git records every commit and branch switch in this reflog, unless that is disabled.
-    let noted = git(&["rev-parse", "--git-path", "logs/HEAD"])?;
-    if Path::new(&noted).exists() {
-        println!("cargo::rerun-if-changed={noted}");
+    let reflog = git(&["rev-parse", "--git-path", "logs/HEAD"])?;
+    if Path::new(&reflog).exists() {
+        println!("cargo::rerun-if-changed={reflog}");
     }
     git(&["show", "--no-patch", "--date=short", "--format=%h %cd", "HEAD"])
 }

@@ -96,8 +96,8 @@ impl Invocation {
         command.env_remove("CARGO_BUILD_TARGET");
         if !io::stdout().is_terminal() {
             // Non-interactive builds are one-off. A user at a terminal will build again.
-            let unsaid = USED_ONCE.iter().filter(|(name, _)| std::env::var_os(name).is_none());
-            command.envs(unsaid.copied());
+            let unset = USED_ONCE.iter().filter(|(name, _)| std::env::var_os(name).is_none());
+            command.envs(unset.copied());
         }
         let child = command
             .args(arguments)

@@ -69,7 +69,7 @@ impl fmt::Display for WorkspaceError {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Start(error) => write!(out, "cargo metadata did not start: {error}; is cargo on PATH?"),
-            Self::Cargo(said) => write!(out, "cargo metadata failed: {}", said.trim_end()),
+            Self::Cargo(message) => write!(out, "cargo metadata failed: {}", message.trim_end()),
             Self::Field(field) => write!(out, "cargo metadata printed no {field}"),
             Self::Scratch(path, error) => write!(out, "cannot create {}: {error}", path.display()),
         }

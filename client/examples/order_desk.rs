@@ -43,14 +43,14 @@ async fn serve(mut caller: TcpStream, producer: Producer) -> std::io::Result<()>
     let mut line = String::new();
     let mut reader = BufReader::new((&mut caller).take(LINE_BYTES_MAX));
     tokio::time::timeout(Duration::from_secs(3), reader.read_line(&mut line)).await??;
-    let answer = match line.strip_suffix('\n').and_then(|line| line.trim().split_once(' ')) {
+    let response = match line.strip_suffix('\n').and_then(|line| line.trim().split_once(' ')) {
         None => format!("refused: an order is one line of up to {LINE_BYTES_MAX} bytes, CUSTOMER ORDER\n"),
         Some((customer, order)) => match take(&producer, customer, order).await {
             Ok(delivered) => format!("taken into partition {}\n", delivered.partition),
             Err(error) => format!("failed: {error}\n"),
         },
     };
-    caller.write_all(answer.as_bytes()).await
+    caller.write_all(response.as_bytes()).await
 }
 
 /// The first `await` buffers the order and the second waits for the broker. Using the customer as the key keeps each customer's orders in

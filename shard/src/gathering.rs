@@ -139,10 +139,10 @@ impl Gathering {
         for piece in self.pieces() {
             let span =
                 &self.spans[self.spans.partition_point(|span| span.position <= piece.position.into()) - 1];
-            let there =
+            let available =
                 span.read.get((u64::from(piece.position) - span.position) as usize..).unwrap_or_default();
-            whole.extend_from_slice(&there[..there.len().min(piece.length as usize)]);
-            if there.len() < piece.length as usize {
+            whole.extend_from_slice(&available[..available.len().min(piece.length as usize)]);
+            if available.len() < piece.length as usize {
                 break;
             }
         }

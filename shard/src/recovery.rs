@@ -253,9 +253,9 @@ impl Recovery {
         let Some(header) = header_of(head, &bytes).filter(|_| !partition.is_damaged()) else {
             return self.damage(id, next_offset);
         };
-        let goes_on = partition.end() == head.offset && !epoch_falls(partition, head.leader_epoch);
+        let is_contiguous = partition.end() == head.offset && !epoch_falls(partition, head.leader_epoch);
         let batch = ReplayedBatch { header, head: *head, bytes, charge, place };
-        if goes_on && !self.gaps.contains_key(&id) {
+        if is_contiguous && !self.gaps.contains_key(&id) {
             batch.append_to(self.partition(id));
             // Votes and epoch starts take no offset, so for a replicated partition only a state proves that none was lost.
             if !self.partition(id).is_replicated() {

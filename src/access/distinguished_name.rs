@@ -56,20 +56,20 @@ fn encoded(value: &Any<'_>) -> String {
 
 /// Escapes special characters and leading and trailing blanks with a backslash.
 fn escaped(text: &str) -> String {
-    const MEANING_SOMETHING: &str = ",=+<>#;\"\\";
-    let is_blank = |letter| matches!(letter, ' ' | '\r');
+    const SPECIAL_CHARACTERS: &str = ",=+<>#;\"\\";
+    let is_blank = |character| matches!(character, ' ' | '\r');
     let begin = text.len() - text.trim_start_matches(is_blank).len();
     let end = text.trim_end_matches(is_blank).len();
     let mut escaped = String::with_capacity(text.len());
-    for (place, letter) in text.char_indices() {
-        if letter == '\0' {
+    for (index, character) in text.char_indices() {
+        if character == '\0' {
             escaped.push_str("\\00");
             continue;
         }
-        if place < begin || place >= end || MEANING_SOMETHING.contains(letter) {
+        if index < begin || index >= end || SPECIAL_CHARACTERS.contains(character) {
             escaped.push('\\');
         }
-        escaped.push(letter);
+        escaped.push(character);
     }
     escaped
 }
@@ -118,7 +118,7 @@ mod tests {
     #[test]
     fn names_are_those_that_java_prints() {
         for (der, printed) in PRINTED_BY_JAVA {
-            let byte = |place| u8::from_str_radix(&der[place..place + 2], 16).unwrap();
+            let byte = |index| u8::from_str_radix(&der[index..index + 2], 16).unwrap();
             let der: Vec<u8> = (0..der.len()).step_by(2).map(byte).collect();
             let (_, name) = X509Name::from_der(&der).unwrap();
             assert_eq!(written(&name), printed);

@@ -23,34 +23,35 @@ fn translated(pattern: &str) -> Result<String, String> {
     let mut translated = String::with_capacity(pattern.len());
     // The start of the open character class, and whether the previous character was a quantifier.
     let (mut class, mut is_repeated) = (None, false);
-    let mut letters = pattern.char_indices();
-    while let Some((place, letter)) = letters.next() {
+    let mut characters = pattern.char_indices();
+    while let Some((index, character)) = characters.next() {
         let was_repeated = core::mem::take(&mut is_repeated);
-        match letter {
+        match character {
             '\\' => {
-                let escaped = letters.next().map(|(_, escaped)| escaped);
+                let escaped = characters.next().map(|(_, escaped)| escaped);
                 // An escaped `<` or `>` has a different meaning here, and a non-ASCII character cannot be escaped.
-                let is_itself = |escaped: &char| matches!(escaped, '<' | '>') || !escaped.is_ascii();
-                translated.extend((!escaped.as_ref().is_some_and(is_itself)).then_some('\\'));
+                let is_literal = |escaped: &char| matches!(escaped, '<' | '>') || !escaped.is_ascii();
+                translated.extend((!escaped.as_ref().is_some_and(is_literal)).then_some('\\'));
                 translated.extend(escaped);
                 continue;
             }
-            '[' if class.is_none() => class = Some(place),
+            '[' if class.is_none() => class = Some(index),
             // At the start of a class, `]` is a literal.
-            ']' if class.is_some_and(|begin| !matches!(&pattern[begin..place], "[" | "[^")) => class = None,
+            ']' if class.is_some_and(|begin| !matches!(&pattern[begin..index], "[" | "[^")) => class = None,
             '+' if was_repeated => return Err("possessive quantifiers are not supported".to_owned()),
-            '*' | '+' | '?' | '}' if class.is_none() && !pattern[..place].ends_with('(') => {
+            '*' | '+' | '?' | '}' if class.is_none() && !pattern[..index].ends_with('(') => {
                 is_repeated = true;
             }
             '?' if class.is_none() => {
-                let flags = pattern[place + 1..].split(|letter: char| !letter.is_ascii_alphabetic()).next();
+                let flags =
+                    pattern[index + 1..].split(|character: char| !character.is_ascii_alphabetic()).next();
                 if flags.is_some_and(|flags| flags.contains('U')) {
                     return Err("the flag U is not supported".to_owned());
                 }
             }
             _ => {}
         }
-        translated.push(letter);
+        translated.push(character);
     }
     Ok(translated)
 }

@@ -217,9 +217,9 @@ impl Login {
                 let opening = Opening::parse(message)?;
                 let user: Arc<str> = opening.user().into();
                 let credentials = users.credentials(&user, mechanism);
-                let (challenge, answer) = opening.challenge(credentials.clone(), &logins.nonces.draw());
+                let (challenge, response) = opening.challenge(credentials.clone(), &logins.nonces.draw());
                 *self = Self::Challenged(mechanism, user, Box::new((challenge, credentials)));
-                Ok(Step::Challenge(answer))
+                Ok(Step::Challenge(response))
             }
             Self::Challenged(_, user, challenge) => {
                 let (challenge, credentials) = *challenge;

@@ -51,10 +51,10 @@ pub(super) fn next(text: &str) -> Result<(NameRule, &str), String> {
 /// Splits `text` at the next unescaped slash.
 fn until_slash(text: &str) -> Option<(&str, &str)> {
     let mut letters = text.char_indices();
-    while let Some((place, letter)) = letters.next() {
-        match letter {
+    while let Some((index, character)) = letters.next() {
+        match character {
             '\\' => drop(letters.next()),
-            '/' => return Some((&text[..place], &text[place + 1..])),
+            '/' => return Some((&text[..index], &text[index + 1..])),
             _ => {}
         }
     }
@@ -67,18 +67,18 @@ fn pieces(replacement: &str, found: &Regex) -> Result<Vec<Piece>, String> {
     let groups = found.captures_len() - 1;
     let (mut pieces, mut text) = (Vec::new(), String::new());
     let mut letters = replacement.chars().peekable();
-    while let Some(letter) = letters.next() {
-        let group = match letter {
+    while let Some(character) = letters.next() {
+        let group = match character {
             '\\' => {
                 text.extend(letters.next());
                 continue;
             }
             '$' if letters.next_if_eq(&'{').is_some() => {
-                let name: String = letters.by_ref().take_while(|letter| *letter != '}').collect();
+                let name: String = letters.by_ref().take_while(|character| *character != '}').collect();
                 let group = found.capture_names().position(|known| known == Some(&name));
                 group.ok_or_else(|| format!("the pattern has no group {name:?}"))?
             }
-            '$' => match letters.next().and_then(|letter| letter.to_digit(10)) {
+            '$' => match letters.next().and_then(|character| character.to_digit(10)) {
                 None => {
                     return Err("$ must be followed by a group number; write \\$ for a literal dollar sign"
                         .to_owned());
@@ -94,7 +94,7 @@ fn pieces(replacement: &str, found: &Regex) -> Result<Vec<Piece>, String> {
                     let mut group = digit as usize;
                     while let Some(longer) = letters
                         .peek()
-                        .and_then(|letter| letter.to_digit(10))
+                        .and_then(|character| character.to_digit(10))
                         .map(|digit| 10 * group + digit as usize)
                         .filter(|longer| *longer <= groups)
                     {
@@ -103,8 +103,8 @@ fn pieces(replacement: &str, found: &Regex) -> Result<Vec<Piece>, String> {
                     group
                 }
             },
-            letter => {
-                text.push(letter);
+            character => {
+                text.push(character);
                 continue;
             }
         };

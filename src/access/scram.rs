@@ -254,21 +254,22 @@ impl Challenge {
         let Self { credentials, header, client_nonce, nonce, login } = self;
         let message = str::from_utf8(message).map_err(|_| Refusal::Malformed)?;
         // The proof comes last, after any extensions.
-        let (answer, proof) = message.rsplit_once(",p=").ok_or(Refusal::Malformed)?;
-        let mut parts = answer.split(',');
+        let (response, proof) = message.rsplit_once(",p=").ok_or(Refusal::Malformed)?;
+        let mut parts = response.split(',');
         let binding = attribute(&mut parts, 'c').and_then(decode).ok_or(Refusal::Malformed)?;
-        let answered = attribute(&mut parts, 'r').ok_or(Refusal::Malformed)?;
+        let echoed_nonce = attribute(&mut parts, 'r').ok_or(Refusal::Malformed)?;
         let proof = decode(proof).ok_or(Refusal::Malformed)?;
         // librdkafka before 2.6.1 sends its own nonce twice.
-        let is_answer = answered == nonce || answered.strip_prefix(&client_nonce) == Some(&nonce);
-        if binding != header.as_bytes() || !is_answer {
+        let is_nonce_echoed =
+            echoed_nonce == nonce || echoed_nonce.strip_prefix(&client_nonce) == Some(&nonce);
+        if binding != header.as_bytes() || !is_nonce_echoed {
             return Err(Refusal::Changed);
         }
         let mechanism = credentials.mechanism;
         if proof.len() != mechanism.key_bytes() {
             return Err(Refusal::Malformed);
         }
-        let login = format!("{login},{answer}");
+        let login = format!("{login},{response}");
         let client_key = mask(mechanism, &credentials.stored_key, &login, &proof);
         if !credentials.is_kept(&stored_key(mechanism, &client_key)) {
             return Err(Refusal::WrongProof);
@@ -290,7 +291,7 @@ fn is_name(user: &str) -> bool {
 }
 
 fn is_nonce(nonce: &str) -> bool {
-    !nonce.is_empty() && nonce.chars().all(|letter| PRINTABLE.contains(&letter))
+    !nonce.is_empty() && nonce.chars().all(|character| PRINTABLE.contains(&character))
 }
 
 #[cfg(test)]

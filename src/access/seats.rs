@@ -88,10 +88,10 @@ impl Seats {
             None => None,
         };
         let before = self.taken.fetch_add(1, SeqCst);
-        let seat = Seat { seats: Arc::clone(self), slot };
+        let permit = Seat { seats: Arc::clone(self), slot };
         match self.limits.of_node {
             Some(limit) if before >= limit.get().into() => Err(Full::Node(limit)),
-            _ => Ok(seat),
+            _ => Ok(permit),
         }
     }
 
@@ -109,24 +109,24 @@ impl Seats {
         let claim = |slot: u64| join(slot).or((slot & COUNT_MASK == 0).then_some(name + 1));
         let change = |how: &dyn Fn(u64) -> Option<u64>| {
             row.clone()
-                .find_map(|place| Some((place, self.slots[place].fetch_update(SeqCst, SeqCst, how).ok()?)))
+                .find_map(|index| Some((index, self.slots[index].fetch_update(SeqCst, SeqCst, how).ok()?)))
         };
-        let Some((place, before)) = change(&join).or_else(|| change(&claim)) else { return Ok(None) };
+        let Some((index, before)) = change(&join).or_else(|| change(&claim)) else { return Ok(None) };
         // Two shards may each have claimed a slot for the same address.
-        let others = row.filter(|&other| other != place).map(|other| count(self.slots[other].load(SeqCst)));
+        let others = row.filter(|&other| other != index).map(|other| count(self.slots[other].load(SeqCst)));
         if count(before) + others.sum::<u64>() >= limit.get().into() {
-            self.slots[place].fetch_sub(1, SeqCst);
+            self.slots[index].fetch_sub(1, SeqCst);
             return Err(Full::Address(address, limit));
         }
-        Ok(Some(place))
+        Ok(Some(index))
     }
 }
 
 impl Drop for Seat {
     fn drop(&mut self) {
         self.seats.taken.fetch_sub(1, SeqCst);
-        if let Some(place) = self.slot {
-            self.seats.slots[place].fetch_sub(1, SeqCst);
+        if let Some(index) = self.slot {
+            self.seats.slots[index].fetch_sub(1, SeqCst);
         }
     }
 }

@@ -37,9 +37,9 @@ impl User {
 
     /// Returns the description of the user for clients.
     pub fn describe(&self, name: &str) -> UserDescription {
-        let login = |(&mechanism, kept): (&Mechanism, &Credentials)| LoginDescription {
+        let login = |(&mechanism, stored): (&Mechanism, &Credentials)| LoginDescription {
             mechanism: number_of(mechanism),
-            iterations: kept.iterations(),
+            iterations: stored.iterations(),
         };
         let logins = self.logins.iter().map(login).collect();
         UserDescription { name: name.to_owned(), is_super: self.is_super, logins }
@@ -71,8 +71,8 @@ pub fn kept_of(credentials: &Credentials) -> KeptPassword {
 }
 
 /// Converts credentials from their wire format. Returns `None` if they are invalid.
-pub fn credentials_of(mechanism: Mechanism, kept: KeptPassword) -> Option<Credentials> {
-    let KeptPassword { salt, iterations, stored_key, server_key } = kept;
+pub fn credentials_of(mechanism: Mechanism, stored: KeptPassword) -> Option<Credentials> {
+    let KeptPassword { salt, iterations, stored_key, server_key } = stored;
     Credentials::of_keys(mechanism, salt, iterations, stored_key, server_key)
 }
 
@@ -97,17 +97,17 @@ impl AlterUser {
     /// Parses a request, or returns why it is invalid.
     pub fn parse(request: AlterUserRequest) -> Result<Self, String> {
         let AlterUserRequest { name, is_new, must_exist, is_super, logins } = request;
-        let login = |LoginChange { mechanism, kept }| {
+        let login = |LoginChange { mechanism, kept: stored }| {
             let Some(mechanism) = mechanism_of(mechanism) else {
                 return Err(format!("unknown authentication mechanism {mechanism}"));
             };
-            let credentials = match kept {
+            let credentials = match stored {
                 None => None,
-                Some(kept) if !(1..=SALT_BYTES_MAX).contains(&kept.salt.len()) => {
+                Some(stored) if !(1..=SALT_BYTES_MAX).contains(&stored.salt.len()) => {
                     return Err(format!("a salt has 1 to {SALT_BYTES_MAX} bytes"));
                 }
-                Some(kept) => {
-                    Some(credentials_of(mechanism, kept).ok_or("the password credentials are invalid")?)
+                Some(stored) => {
+                    Some(credentials_of(mechanism, stored).ok_or("the password credentials are invalid")?)
                 }
             };
             Ok((mechanism, credentials))
@@ -194,8 +194,8 @@ impl Users {
 
     /// Returns a user's stored credentials, or fake ones, so that the result does not reveal whether the user exists.
     pub fn credentials(&self, name: &str, mechanism: Mechanism) -> Credentials {
-        let kept = self.get(name).and_then(|user| user.logins.get(&mechanism));
-        kept.cloned().unwrap_or_else(|| Credentials::invented(mechanism, name, &self.secret.0))
+        let stored = self.get(name).and_then(|user| user.logins.get(&mechanism));
+        stored.cloned().unwrap_or_else(|| Credentials::invented(mechanism, name, &self.secret.0))
     }
 
     /// The credentials for PLAIN and HTTP, which name no mechanism: those of the password that was set last.
@@ -214,7 +214,7 @@ impl Users {
 
     /// Returns whether the user still has these credentials.
     pub(crate) fn keeps(&self, name: &str, credentials: &Credentials) -> bool {
-        self.get(name).is_some_and(|user| user.logins.values().any(|kept| kept == credentials))
+        self.get(name).is_some_and(|user| user.logins.values().any(|stored| stored == credentials))
     }
 
     /// Stores the new state of a user.
@@ -245,10 +245,10 @@ mod tests {
     #[test]
     fn a_user_is_gone_with_its_last_login_and_right() {
         let mut users = Users::default();
-        let alter = |is_super, kept| AlterUser {
+        let alter = |is_super, stored| AlterUser {
             name: "ann".to_owned(),
             is_super,
-            logins: vec![(Mechanism::Sha256, kept)],
+            logins: vec![(Mechanism::Sha256, stored)],
             ..AlterUser::default()
         };
         let change = |users: &mut Users, alter: &AlterUser| {

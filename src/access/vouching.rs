@@ -76,9 +76,9 @@ impl Voucher {
         &*self.secret
     }
 
-    /// Compares `said` with the secret in constant time.
-    fn is_known_by(&self, said: &[u8]) -> bool {
-        hmac::verify(&self.key(), said, hmac::sign(&self.key(), self.secret()).as_ref()).is_ok()
+    /// Compares `presented` with the secret in constant time.
+    fn is_known_by(&self, presented: &[u8]) -> bool {
+        hmac::verify(&self.key(), presented, hmac::sign(&self.key(), self.secret()).as_ref()).is_ok()
     }
 
     /// Returns a keyed digest of `texts`, which reveals nothing about them without the secret.
@@ -111,8 +111,8 @@ mod tests {
     fn only_who_has_the_secret_vouches() {
         let voucher = Voucher::new([7; 32]);
         assert_eq!(voucher.check_proof(&voucher.proof(Some(b"stamp"))), Some(&b"stamp"[..]));
-        for said in [&[7; 31][..], &[], &[8; 32]] {
-            assert_eq!(voucher.check_proof(said), None, "{said:?}");
+        for presented in [&[7; 31][..], &[], &[8; 32]] {
+            assert_eq!(voucher.check_proof(presented), None, "{presented:?}");
         }
         assert_eq!(format!("{voucher:?}"), "Voucher");
     }

@@ -85,8 +85,8 @@ impl WrongPorts {
 
     /// Logs that a client of protocol `spoken` has connected to a port for `served`. `now` is the time since any fixed moment.
     pub fn tell(&mut self, now: Duration, served: Speech, spoken: Speech) {
-        if let Some(words) = self.handle(now, served, spoken) {
-            tracing::warn!("{words}");
+        if let Some(message) = self.handle(now, served, spoken) {
+            tracing::warn!("{message}");
         }
     }
 

@@ -210,11 +210,11 @@ fn demand(values: &Values) -> Result<Demand, Failure> {
     let demand = values.get("listen.auth", parse_demand)?;
     let has_others = ["node.peers", "node.join"].iter().any(|name| values.text(name).is_some());
     if demand == Demand::Required && has_others && !Guarded::of(values)?.nodes {
-        let words = format!(
+        let message = format!(
             "{} required: other nodes could connect without saying who they are",
             values.spoken("listen.auth")
         );
-        return Err(Failure::usage(words).hint("let them prove it, with --tls required and --tls-node-ca"));
+        return Err(Failure::usage(message).hint("let them prove it, with --tls required and --tls-node-ca"));
     }
     Ok(demand)
 }
@@ -256,12 +256,12 @@ fn cores() -> usize {
 
 /// Converts the error of a broker that failed to start or to keep running.
 pub(super) fn failure_of(error: &ServeError) -> Failure {
-    let (exit, code, words) = (error.exit_code(), "serve_failed", error.to_string());
+    let (exit, code, message) = (error.exit_code(), "serve_failed", error.to_string());
     match error.hint() {
         // The error's own message already says how to enable io_uring.
-        Some(hint) if error.is_without_uring() => Failure::passed_on(exit, code, &words).hint(hint),
-        Some(hint) => Failure::with_exit(exit, code, words).hint(hint),
-        None => Failure::passed_on(exit, code, &words),
+        Some(hint) if error.is_without_uring() => Failure::passed_on(exit, code, &message).hint(hint),
+        Some(hint) => Failure::with_exit(exit, code, message).hint(hint),
+        None => Failure::passed_on(exit, code, &message),
     }
 }
 
@@ -309,8 +309,8 @@ impl ServeArguments {
 
 /// Builds the broker's options from the settings, for a host with `cores` cores.
 fn options(values: &Values, cores: usize, format: Format) -> Result<ServeOptions, Failure> {
-    let asked = values.get("node.shards", |text| parse_auto(text, parse_shards))?;
-    let shards = asked
+    let requested = values.get("node.shards", |text| parse_auto(text, parse_shards))?;
+    let shards = requested
         .unwrap_or_else(|| u16::try_from(cores).unwrap_or(u16::MAX).clamp(1, 1024).min(shards_with_room()));
     if usize::from(shards) > SHARDS_A_CORE_MAX * cores {
         let spoken = values.spoken("node.shards");
@@ -385,31 +385,31 @@ fn kafka(setup: Setup, values: &Values) -> Result<Setup, Failure> {
     let (advertised_host, advertised_port) = values.get("listen.advertise", parse_advertised)?.unzip();
     let address = values.get("listen.kafka", parse_address_or_off)?;
     let node = tls::node(values)?;
-    let mut told = KafkaSettings::default();
-    told.advertised_host = match (advertised_host, address) {
+    let mut advertised = KafkaSettings::default();
+    advertised.advertised_host = match (advertised_host, address) {
         (None, Some(address)) => cluster::kafka_host(values, node, address)?,
         (host, _) => host,
     };
-    told.advertised_port = advertised_port.flatten();
-    told.auto_create_topics = values.get("topics.auto_create", parse_bool)?;
-    told.partitions = values.get("topics.partitions", parse_partitions)?;
+    advertised.advertised_port = advertised_port.flatten();
+    advertised.auto_create_topics = values.get("topics.auto_create", parse_bool)?;
+    advertised.partitions = values.get("topics.partitions", parse_partitions)?;
     let setup = match tls::of(values)?.and(values.get("listen.kafka_tls", parse_address_or_off)?) {
         Some(with_tls) => {
             // The advertised port belongs to the plaintext listener, if there is one.
-            let advertised_port = told.advertised_port.filter(|_| address.is_none());
-            let advertised_host = match &told.advertised_host {
+            let advertised_port = advertised.advertised_port.filter(|_| address.is_none());
+            let advertised_host = match &advertised.advertised_host {
                 None => cluster::kafka_host(values, node, with_tls)?,
                 host => host.clone(),
             };
-            let mut told = told.clone();
-            (told.advertised_host, told.advertised_port) = (advertised_host, advertised_port);
-            setup.with_kafka_tls(with_tls, !values.is_set("listen.kafka_tls"), told)
+            let mut advertised = advertised.clone();
+            (advertised.advertised_host, advertised.advertised_port) = (advertised_host, advertised_port);
+            setup.with_kafka_tls(with_tls, !values.is_set("listen.kafka_tls"), advertised)
         }
         None => setup,
     };
     Ok(match address {
-        Some(address) if values.is_set("listen.kafka") => setup.with_kafka(address, told),
-        Some(address) => setup.with_kafka_preferably(address, told),
+        Some(address) if values.is_set("listen.kafka") => setup.with_kafka(address, advertised),
+        Some(address) => setup.with_kafka_preferably(address, advertised),
         None => setup,
     })
 }

@@ -32,7 +32,7 @@ pub struct TlsArguments {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Trusted {
     /// Connections are not encrypted. An empty variable means this too.
-    Nobody,
+    Disabled,
     Host,
     File(String),
 }
@@ -42,7 +42,7 @@ impl FromStr for Trusted {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         Ok(match text {
-            "" => Self::Nobody,
+            "" => Self::Disabled,
             "system" => Self::Host,
             path => Self::File(path.to_owned()),
         })
@@ -56,7 +56,7 @@ impl TlsArguments {
     /// Returns an error if a file is unreadable or invalid.
     pub(crate) fn security(&self) -> Result<Security, ClientError> {
         let tls = match &self.ca {
-            None | Some(Trusted::Nobody) => return Ok(Security::default()),
+            None | Some(Trusted::Disabled) => return Ok(Security::default()),
             Some(Trusted::Host) => Tls::trusting_host()?,
             Some(Trusted::File(path)) => Tls::trusting_file(path)?,
         };
@@ -68,7 +68,7 @@ impl TlsArguments {
     /// Returns these settings as parameters of a URL for `bench`.
     pub fn parameters(&self) -> Vec<(&'static str, String)> {
         let trusted = match &self.ca {
-            None | Some(Trusted::Nobody) => return Vec::new(),
+            None | Some(Trusted::Disabled) => return Vec::new(),
             Some(Trusted::Host) => "system".to_owned(),
             Some(Trusted::File(path)) => path.clone(),
         };

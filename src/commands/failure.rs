@@ -76,9 +76,9 @@ impl Failure {
     /// Appends a remedy after any existing one.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
-        if let Self::Reported(Reported { hint: told, .. }) = &mut self {
+        if let Self::Reported(Reported { hint: reported, .. }) = &mut self {
             let hint = hint.into();
-            *told = Some(match told.take() {
+            *reported = Some(match reported.take() {
                 Some(first) => format!("{first}; {hint}"),
                 None => hint,
             });
@@ -89,8 +89,8 @@ impl Failure {
     /// Appends text to the message.
     #[must_use]
     pub fn followed_by(mut self, words: &str) -> Self {
-        if let Self::Reported(told) = &mut self {
-            told.message.push_str(words);
+        if let Self::Reported(reported) = &mut self {
+            reported.message.push_str(words);
         }
         self
     }
@@ -106,11 +106,11 @@ impl Failure {
 
     /// Prints the failure to stderr and returns the exit code.
     pub fn report(&self, format: Format) -> ExitCode {
-        let Self::Reported(told) = self else { return ExitCode::SUCCESS };
-        let line = told.render(format);
+        let Self::Reported(reported) = self else { return ExitCode::SUCCESS };
+        let line = reported.render(format);
         // If stderr is closed, the exit code still reports the failure.
         let _ = io::stderr().lock().write_all(line.as_bytes());
-        ExitCode::from(told.exit)
+        ExitCode::from(reported.exit)
     }
 }
 
@@ -170,7 +170,7 @@ fn split_remedy(words: &str) -> (&str, Option<&str>) {
     let mut quote = None;
     let mut escaped = false;
     let mut depth = 0_usize;
-    for (place, byte) in words.bytes().enumerate() {
+    for (index, byte) in words.bytes().enumerate() {
         match quote {
             Some(_) if escaped => escaped = false,
             Some(b'"') if byte == b'\\' => escaped = true,
@@ -180,8 +180,8 @@ fn split_remedy(words: &str) -> (&str, Option<&str>) {
             None if byte == b'(' => depth += 1,
             None if byte == b')' => depth = depth.saturating_sub(1),
             None if byte == b';' && depth == 0 => {
-                if let Some(remedy) = words[place..].strip_prefix("; ") {
-                    return (&words[..place], Some(remedy));
+                if let Some(remedy) = words[index..].strip_prefix("; ") {
+                    return (&words[..index], Some(remedy));
                 }
             }
             None => {}
@@ -196,22 +196,22 @@ fn no_broker(endpoint: &Endpoint, reason: &str) -> Failure {
     let is_other_protocol = ["answer is not of the native protocol", "broker broke the protocol"]
         .into_iter()
         .any(|words| reason.starts_with(words));
-    let said = format!("no broker at {endpoint}: {reason}");
+    let summary = format!("no broker at {endpoint}: {reason}");
     let (message, hint) = match reason {
         "connection refused" if endpoint.port == PORT_DEFAULT => {
-            (said, "start one with: ringmain serve".to_owned())
+            (summary, "start one with: ringmain serve".to_owned())
         }
-        "connection refused" => (said, format!("start one with: ringmain serve --native {endpoint}")),
+        "connection refused" => (summary, format!("start one with: ringmain serve --native {endpoint}")),
         "no answer in time" => (
             format!("no broker at {endpoint} has answered in time"),
             "see whether the process there hangs or is stopped, and whether this is its --native address"
                 .to_owned(),
         ),
-        "closed by the other side" | "connection reset" => (said, OTHER_PORT.to_owned()),
+        "closed by the other side" | "connection reset" => (summary, OTHER_PORT.to_owned()),
         _ if is_other_protocol => {
             (format!("no broker at {endpoint} speaks the native protocol"), OTHER_PORT.to_owned())
         }
-        _ => (said, "check the address given as --broker, and the network".to_owned()),
+        _ => (summary, "check the address given as --broker, and the network".to_owned()),
     };
     Failure::failed("cannot_connect", message).hint(hint)
 }
@@ -273,7 +273,7 @@ mod tests {
 
     fn rendered(failure: &Failure, format: Format) -> String {
         match failure {
-            Failure::Reported(told) => told.render(format),
+            Failure::Reported(reported) => reported.render(format),
             Failure::StdoutClosed => String::new(),
         }
     }
@@ -345,8 +345,8 @@ mod tests {
              (last error: no leader; see `cluster health`)\",\"hint\":null}\n"
         );
         let config = refused(ErrorCode::InvalidConfig, "\"nope\" is not a topic setting; did you mean x?");
-        let Failure::Reported(told) = config else { panic!("a failure is told") };
-        assert_eq!((told.exit, told.hint.as_deref()), (EXIT_USAGE, Some("did you mean x?")));
+        let Failure::Reported(reported) = config else { panic!("a failure is told") };
+        assert_eq!((reported.exit, reported.hint.as_deref()), (EXIT_USAGE, Some("did you mean x?")));
     }
 
     #[test]
@@ -370,9 +370,9 @@ mod tests {
     #[test]
     fn what_may_have_been_done_is_looked_at_before_it_is_repeated() {
         let lost = Failure::from(ClientError::ConnectionLost { request: "create_topic" });
-        let told = "error: connection lost during create_topic: it may or may not have been carried out; \
+        let reported = "error: connection lost during create_topic: it may or may not have been carried out; \
                     see whether it was before you repeat it\n";
-        assert_eq!(rendered(&lost, Format::Text), told);
+        assert_eq!(rendered(&lost, Format::Text), reported);
     }
 
     #[test]

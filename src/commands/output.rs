@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::failure::Failure;
 
 /// How often to check for a closed stdout while there is nothing to write.
-const STDOUT_LOOKED_AT_EVERY: Duration = Duration::from_millis(100);
+const STDOUT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns stdout without the standard library's buffer, so that each write is one system call.
 ///
@@ -126,12 +126,12 @@ impl Drop for Progress {
 /// Completes when the last reader of stdout is gone, even while there is nothing to write. Never completes for a file.
 pub(crate) async fn stdout_closed() {
     loop {
-        tokio::time::sleep(STDOUT_LOOKED_AT_EVERY).await;
+        tokio::time::sleep(STDOUT_CHECK_INTERVAL).await;
         let stdout = io::stdout();
         // `poll` always reports errors, so no events need to be requested.
-        let mut look = [PollFd::new(&stdout, PollFlags::empty())];
-        let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
-        if poll(&mut look, Some(&at_once)).is_ok() && look[0].revents().contains(PollFlags::ERR) {
+        let mut fds = [PollFd::new(&stdout, PollFlags::empty())];
+        let no_wait = Timespec { tv_sec: 0, tv_nsec: 0 };
+        if poll(&mut fds, Some(&no_wait)).is_ok() && fds[0].revents().contains(PollFlags::ERR) {
             return;
         }
     }

@@ -42,26 +42,26 @@ pub(crate) fn with_connected<T>(
     connecting: impl Future<Output = Result<Client, Failure>>,
     work: impl AsyncFnOnce(Client) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
-    let carrier = Carrier::start()?;
+    let runtime_thread = RuntimeThread::start()?;
     let mut work = pin!(async {
         let client = connecting.await?;
         work(client).await
     });
     // Erase the type, or the runtime code would be compiled for each command.
     let work: Pin<&mut dyn Future<Output = Result<T, Failure>>> = work.as_mut();
-    let outcome = carrier.handle.block_on(work);
-    carrier.end();
+    let outcome = runtime_thread.handle.block_on(work);
+    runtime_thread.end();
     outcome
 }
 
 /// The thread that drives the connections.
-struct Carrier {
+struct RuntimeThread {
     handle: Handle,
     stop: oneshot::Sender<()>,
     thread: JoinHandle<()>,
 }
 
-impl Carrier {
+impl RuntimeThread {
     fn start() -> Result<Self, Failure> {
         check_descriptors()?;
         let refused =
@@ -92,9 +92,9 @@ impl Carrier {
 ///
 /// # Errors
 /// Returns any other error.
-pub fn if_known<T>(answer: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
-    match answer {
-        Ok(answer) => Ok(Some(answer)),
+pub fn if_known<T>(response: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
+    match response {
+        Ok(response) => Ok(Some(response)),
         Err(error) if error.code() == ErrorCode::UnsupportedVersion => Ok(None),
         Err(error) => Err(error),
     }
@@ -110,8 +110,8 @@ pub fn check_descriptors() -> Result<(), Failure> {
     let copies = (0..NEEDED).map(|_| stderr().as_fd().try_clone_to_owned());
     match copies.collect::<io::Result<Vec<OwnedFd>>>() {
         Err(error) if error.raw_os_error() == Some(Errno::MFILE.raw_os_error()) => {
-            let words = format!("this process may not open enough files and sockets: {error}");
-            Err(Failure::passed_on(EXIT_FAILED, "environment", &words))
+            let message = format!("this process may not open enough files and sockets: {error}");
+            Err(Failure::passed_on(EXIT_FAILED, "environment", &message))
         }
         // Without a stderr to duplicate, the check is inconclusive.
         _ => Ok(()),
@@ -158,11 +158,11 @@ pub(crate) async fn telling_of_silence<T>(
 /// Returns whether the broker responds within this time.
 pub(crate) async fn answers(client: &Client, within: Duration) -> bool {
     // Send the smallest possible request. A rejection counts as a response.
-    let asked = tokio::time::timeout(within, client.metadata(Some(Vec::new()))).await;
+    let outcome = tokio::time::timeout(within, client.metadata(Some(Vec::new()))).await;
     let lost = |error: &ClientError| {
         matches!(error, ClientError::TimedOut { .. } | ClientError::ConnectionLost { .. })
     };
-    asked.is_ok_and(|answer| !answer.as_ref().is_err_and(lost))
+    outcome.is_ok_and(|response| !response.as_ref().is_err_and(lost))
 }
 
 async fn tell_of_silence(client: &Client, format: Format) -> Infallible {
@@ -180,7 +180,7 @@ async fn tell_of_silence(client: &Client, format: Format) -> Infallible {
 }
 
 /// The grace period of an interrupted command.
-const ENDED_WITHIN: Duration = Duration::from_secs(6);
+const INTERRUPT_GRACE: Duration = Duration::from_secs(6);
 /// The exit code after the grace period, by shell convention.
 const EXIT_INTERRUPTED: i32 = 130;
 
@@ -217,7 +217,7 @@ impl Interrupts {
         let refused =
             |error: io::Error| Failure::failed("environment", format!("cannot catch signals: {error}"));
         let runtime = Builder::new_current_thread().enable_all().build().map_err(refused)?;
-        let (kept, mut heard) = {
+        let (kept, mut watcher) = {
             let _context = runtime.enter();
             (Self::listen()?, Self::listen()?)
         };
@@ -230,7 +230,7 @@ impl Interrupts {
             let is_over = runtime.block_on(async {
                 tokio::select! {
                     _ = is_over => true,
-                    () = heard.insist() => false,
+                    () = watcher.insist() => false,
                 }
             });
             if !is_over {
@@ -250,7 +250,7 @@ impl Interrupts {
     async fn insist(&mut self) {
         self.next().await;
         // The end of the grace period counts as a second signal.
-        let _ = tokio::time::timeout(ENDED_WITHIN, self.next()).await;
+        let _ = tokio::time::timeout(INTERRUPT_GRACE, self.next()).await;
     }
 
     /// Exits the process one grace period after the next signal, whatever it is doing: a write to a pipe that is not read blocks forever.
@@ -265,7 +265,7 @@ impl Interrupts {
         )]
         let ending = async move {
             interrupts.next().await;
-            tokio::time::sleep(ENDED_WITHIN).await;
+            tokio::time::sleep(INTERRUPT_GRACE).await;
             std::process::exit(EXIT_INTERRUPTED);
         };
         tokio::spawn(ending);

@@ -63,8 +63,8 @@ pub fn run(verb: &TxnVerb, format: Format) -> Result<(), Failure> {
 }
 
 fn list(ListArguments { open, broker }: &ListArguments, format: Format) -> Result<(), Failure> {
-    let told = with_client(broker, async |client| Ok(client.list_transactions(*open).await?))?;
-    let transactions: Vec<_> = told.into_iter().map(TransactionDocument::new).collect();
+    let response = with_client(broker, async |client| Ok(client.list_transactions(*open).await?))?;
+    let transactions: Vec<_> = response.into_iter().map(TransactionDocument::new).collect();
     if format == Format::Json {
         return write_document(&TransactionsDocument { transactions });
     }
@@ -83,8 +83,9 @@ fn list(ListArguments { open, broker }: &ListArguments, format: Format) -> Resul
 }
 
 fn describe(IdArguments { id, broker }: &IdArguments, format: Format) -> Result<(), Failure> {
-    let told = with_client(broker, async |client| client.describe_transaction(id).await.map_err(explain))?;
-    let transaction = TransactionDocument::new(told);
+    let response =
+        with_client(broker, async |client| client.describe_transaction(id).await.map_err(explain))?;
+    let transaction = TransactionDocument::new(response);
     if format == Format::Json {
         return write_document(&transaction);
     }

@@ -18,7 +18,7 @@ use super::coding::Coding;
 use super::problem::Problem;
 
 /// The timeout for receiving a body.
-const WITHIN: Duration = Duration::from_secs(30);
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The unit of the memory budget.
 const UNIT_BYTES: usize = 1024;
 /// Maximum size of a command body, which carries no records.
@@ -51,14 +51,14 @@ impl BodyRoom {
     /// Returns an error if the body is too large, too slow or truncated, or if the budget is exhausted.
     pub(super) async fn read(&self, request: Request, bytes_max: usize) -> Result<Held<'_>, Problem> {
         // Charge only the bytes received, so that a slow client or one without a content length cannot starve others.
-        let mut place = self.hold(0)?;
+        let mut permit = self.hold(0)?;
         let bytes = read(request, bytes_max, |arrived| {
-            let held = place.num_permits() * UNIT_BYTES;
-            place.merge(self.hold(arrived.saturating_sub(held))?);
+            let held = permit.num_permits() * UNIT_BYTES;
+            permit.merge(self.hold(arrived.saturating_sub(held))?);
             Ok(())
         })
         .await?;
-        Ok(Held { bytes, place })
+        Ok(Held { bytes, place: permit })
     }
 
     /// Reserves `bytes` in addition to what a body holds.
@@ -143,7 +143,7 @@ async fn read(
         Ok::<_, Problem>(body.freeze())
     };
     let slow = |_| Problem::new(StatusCode::REQUEST_TIMEOUT, "timed_out", "the body did not arrive in time");
-    let body = timeout(WITHIN, whole).await.map_err(slow)??;
+    let body = timeout(BODY_TIMEOUT, whole).await.map_err(slow)??;
     let packed_bytes = if coding == Coding::Plain { 0 } else { body.len() };
     let unpacked = coding.unpack(body, bytes_max)?;
     arrived(packed_bytes + unpacked.len())?;

@@ -10,7 +10,7 @@ use tokio::sync::OnceCell;
 /// The timeout of a request to the broker.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 /// How long a group may lack a coordinator before the caller gets an error. Longer than an election.
-const COORDINATOR_WITHIN: Duration = Duration::from_secs(2);
+const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// One caller's client to the shards.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ impl Broker {
             let client =
                 Client::connect_with(&self.address.to_string(), config, self.security.clone()).await?;
             // Requests here concern this node, and clients choose another node when it is isolated.
-            Ok(client.through_one_node().with_group_patience(COORDINATOR_WITHIN))
+            Ok(client.through_one_node().with_group_patience(COORDINATOR_TIMEOUT))
         };
         self.client.get_or_try_init(connect).await
     }

@@ -133,8 +133,8 @@ impl Known {
 }
 
 impl Callers {
-    pub(super) fn new(door: Door) -> Self {
-        Self { door, known: Mutex::default() }
+    pub(super) fn new(connector: Door) -> Self {
+        Self { door: connector, known: Mutex::default() }
     }
 
     /// Returns the caller for an identity, creating it if needed.

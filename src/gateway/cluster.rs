@@ -51,7 +51,7 @@ answers! {
 
 /// A sample of the counters.
 #[derive(Debug)]
-struct Look {
+struct Sample {
     at: Instant,
     bytes: u64,
     connections: u64,
@@ -118,12 +118,12 @@ pub(super) async fn rates(
             let before = match take() {
                 Some(before) => before,
                 None => {
-                    let first = Look::take(client).await?;
+                    let first = Sample::take(client).await?;
                     sleep(MEASURED_OVER).await;
                     first
                 }
             };
-            let now = Look::take(client).await?;
+            let now = Sample::take(client).await?;
             let rates = now.since(&before);
             *last.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
             Ok(rates)
@@ -132,7 +132,7 @@ pub(super) async fn rates(
     .await
 }
 
-impl Look {
+impl Sample {
     async fn take(client: &Client) -> Result<Self, Problem> {
         let (stats, stages, metadata) =
             tokio::try_join!(client.stats(), client.stages(), client.known_topics())?;
@@ -200,7 +200,7 @@ mod tests {
 
     #[test]
     fn rates_are_differences_by_time() {
-        let look = |at, bytes, topics: &[(&str, i64, i64)]| Look {
+        let look = |at, bytes, topics: &[(&str, i64, i64)]| Sample {
             at,
             bytes,
             connections: 3,

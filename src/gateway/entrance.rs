@@ -17,7 +17,7 @@ use super::socket::{self, Socket};
 use super::traffic;
 
 /// The timeout of the TLS handshake, from the client's first byte.
-const AGREED_WITHIN: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first byte of a TLS connection in any version.
 const TLS_FIRST_BYTE: u8 = 0x16;
 /// The response to a plaintext client if TLS is required.
@@ -60,7 +60,7 @@ impl Entrance {
         let first = &first[..read.unwrap_or(0)];
         if let Some(tls) = self.tls.as_ref().filter(|_| first.first() == Some(&TLS_FIRST_BYTE)) {
             return tokio::select! {
-                agreed = timeout(AGREED_WITHIN, agree(stream, sender, tls, self.user_rules.as_ref())) => agreed.ok()?,
+                result = timeout(HANDSHAKE_TIMEOUT, agree(stream, sender, tls, self.user_rules.as_ref())) => result.ok()?,
                 () = closed(closing) => None,
             };
         }
@@ -91,11 +91,11 @@ async fn agree(
 ) -> Option<(Link, Sender)> {
     match TlsAcceptor::from(tls.http()).accept(Socket(Arc::clone(stream))).await {
         Ok(encrypted) => {
-            let shown = encrypted.get_ref().1.peer_certificates().and_then(|shown| shown.first());
+            let presented = encrypted.get_ref().1.peer_certificates().and_then(|presented| presented.first());
             let sender = Sender {
                 is_encrypted: true,
-                lacks_certificate: tls.asks_clients() && shown.is_none(),
-                user: user_rules.zip(shown).and_then(|(rules, shown)| rules.user_of(shown)),
+                lacks_certificate: tls.asks_clients() && presented.is_none(),
+                user: user_rules.zip(presented).and_then(|(rules, presented)| rules.user_of(presented)),
                 ..sender
             };
             Some((Link::encrypted(encrypted), sender))
@@ -201,7 +201,8 @@ mod tests {
                 client.write_all(&[TLS_FIRST_BYTE]).await.unwrap();
                 silent.push(client);
             }
-            let mut client = timeout(AGREED_WITHIN / 2, connect(address, desk.client(None))).await.unwrap();
+            let mut client =
+                timeout(HANDSHAKE_TIMEOUT / 2, connect(address, desk.client(None))).await.unwrap();
             client.write_all(ASKED).await.unwrap();
             read_until(&mut client, "encrypted true, lacking false").await;
         });

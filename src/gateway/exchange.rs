@@ -24,7 +24,7 @@ use super::traffic::now;
 
 /// How long a read-only request may run after its client stops sending. Longer waits need a client that is present, and a half-closed
 /// client looks like one that is gone.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
+const HALF_CLOSED_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Serves a request. A request that may change something always gets its response, because its client would otherwise resend it.
 pub(super) async fn answer(
@@ -33,21 +33,21 @@ pub(super) async fn answer(
     link: Link,
     connection: Arc<Connection>,
 ) -> Response<Body> {
-    let only_asks = request.method().is_safe();
+    let is_safe = request.method().is_safe();
     let is_whole = Arc::new(AtomicBool::new(request.body().is_end_stream()));
     connection
-        .begin_request(now(), connections::Request { is_safe: only_asks, is_whole: Arc::clone(&is_whole) });
-    let request = request.map(|body| Question { body, is_whole: Arc::clone(&is_whole) });
+        .begin_request(now(), connections::Request { is_safe: is_safe, is_whole: Arc::clone(&is_whole) });
+    let request = request.map(|body| RequestBody { body, is_whole: Arc::clone(&is_whole) });
     let is_gone = async {
         link.sends_no_more().await;
-        sleep(ANSWERED_WITHIN).await;
+        sleep(HALF_CLOSED_TIMEOUT).await;
     };
-    let answered = tokio::select! {
+    let result = tokio::select! {
         biased;
-        answered = router.call(request) => answered,
-        () = is_gone, if only_asks => Ok(waits_in_vain().into_response()),
+        result = router.call(request) => result,
+        () = is_gone, if is_safe => Ok(waits_in_vain().into_response()),
     };
-    let Ok(mut response) = answered;
+    let Ok(mut response) = result;
     if !is_whole.load(Ordering::Relaxed) {
         // The unread bytes are not another request. The client may stop sending and must not reuse the connection.
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
@@ -68,13 +68,13 @@ fn waits_in_vain() -> Problem {
 }
 
 /// The body of a request.
-struct Question {
+struct RequestBody {
     body: Incoming,
     /// Whether the whole body has been read.
     is_whole: Arc<AtomicBool>,
 }
 
-impl HttpBody for Question {
+impl HttpBody for RequestBody {
     type Data = Bytes;
     type Error = hyper::Error;
 

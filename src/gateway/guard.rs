@@ -14,7 +14,7 @@ use super::live::EVENT_STREAM;
 use super::problem::Problem;
 
 /// The header that the console sends with each request. A cross-site page could send it only with permission, which is never granted.
-const OF_CONSOLE: &str = "ringmain-console";
+const CONSOLE_HEADER: &str = "ringmain-console";
 /// Suffixes that cannot be registered: three for private networks, and the one for Kubernetes services.
 const PRIVATE_ENDINGS: [&str; 4] = [".local", ".internal", ".home.arpa", ".svc"];
 
@@ -69,7 +69,7 @@ impl Names {
             let is_same = is_as_safe
                 && authority.is_some()
                 && authority.map(str::to_lowercase) == host.map(str::to_lowercase);
-            if !is_same && !headers.contains_key(OF_CONSOLE) {
+            if !is_same && !headers.contains_key(CONSOLE_HEADER) {
                 return Err(Problem::forbidden(format!("requests of pages from {origin:?} are refused")));
             }
         }
@@ -105,7 +105,7 @@ pub(super) fn is_of_console(method: &Method, headers: &HeaderMap) -> bool {
     let is_browser = headers.get(USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla/"));
     let is_same_origin = headers.get("sec-fetch-site").is_none_or(|site| site == "same-origin");
     let is_stream = method == Method::GET && prefers(headers, EVENT_STREAM, "application/json");
-    headers.contains_key(OF_CONSOLE) || is_browser && is_same_origin && is_stream
+    headers.contains_key(CONSOLE_HEADER) || is_browser && is_same_origin && is_stream
 }
 
 /// Checks that a console-only request comes from the console.
@@ -113,7 +113,7 @@ pub(super) fn is_of_console(method: &Method, headers: &HeaderMap) -> bool {
 /// # Errors
 /// Returns an error for any other sender.
 pub(super) fn check_is_of_console(headers: &HeaderMap) -> Result<(), Problem> {
-    if headers.contains_key(OF_CONSOLE) {
+    if headers.contains_key(CONSOLE_HEADER) {
         return Ok(());
     }
     Err(Problem::forbidden(

@@ -17,9 +17,9 @@ use super::App;
 use super::problem::Problem;
 
 /// A node that takes longer for the smallest request is not ready. An election takes less.
-const READY_WITHIN: Duration = Duration::from_secs(2);
+const READY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The delay between checks for a new controller.
-const ASKED_AGAIN_AFTER: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// `GET /healthz`: the process responds.
 pub(super) async fn alive() -> Response {
@@ -31,7 +31,7 @@ pub(super) async fn alive() -> Response {
 pub(super) async fn ready(State(app): State<Arc<App>>, uri: Uri) -> Result<Response, Problem> {
     let wants_in_sync = wants_in_sync(&uri)?;
     let mut obstacle = None;
-    let ask = async {
+    let probe = async {
         let client = app.node.here.client().await?;
         loop {
             obstacle = match find_obstacle(client).await? {
@@ -44,17 +44,17 @@ pub(super) async fn ready(State(app): State<Arc<App>>, uri: Uri) -> Result<Respo
             if obstacle.is_none() {
                 return Ok::<_, ClientError>(());
             }
-            sleep(ASKED_AGAIN_AFTER).await;
+            sleep(RETRY_INTERVAL).await;
         }
     };
-    let asked = timeout(READY_WITHIN, ask).await;
-    match (asked, obstacle) {
+    let probed = timeout(READY_TIMEOUT, probe).await;
+    match (probed, obstacle) {
         (Ok(Ok(())), _) => Ok(("application/json", r#"{"status":"ready"}"#).into_answer()),
         (Ok(Err(error)), _) => Err(Problem::unavailable(format!("the broker does not serve: {error}"))),
         (Err(_), Some(obstacle)) => Err(Problem::unavailable(obstacle)),
         (Err(_), None) => Err(Problem::unavailable(format!(
             "the broker did not answer within {} s",
-            READY_WITHIN.as_secs()
+            READY_TIMEOUT.as_secs()
         ))),
     }
 }

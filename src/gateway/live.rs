@@ -32,7 +32,7 @@ const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
 /// After this long without an event, a comment is sent so that proxies keep the connection open.
 pub(super) const SILENT_AT_MOST: Duration = Duration::from_secs(15);
 /// The reconnect delay for a client that cannot be served now.
-const COME_AGAIN_AFTER: Duration = Duration::from_secs(3);
+const RECONNECT_DELAY: Duration = Duration::from_secs(3);
 /// Maximum number of events queued for a slow reader. A large event waits until the queue is empty.
 const EVENTS_MAX: usize = 16;
 
@@ -63,47 +63,47 @@ where
     if !watching {
         return Ok(json(&first));
     }
-    let look = move |caller| -> Looking {
-        let looking = look(caller);
-        Box::pin(async move { looking.await.map(|document| text_of(&document)) })
+    let look = move |caller| -> DocumentFuture {
+        let fetching = look(caller);
+        Box::pin(async move { fetching.await.map(|document| text_of(&document)) })
     };
     follow(&app, caller, text_of(&first), Box::new(look))
 }
 
 /// A future that fetches a document's text.
-type Looking = Pin<Box<dyn Future<Output = Result<String, Problem>> + Send>>;
+type DocumentFuture = Pin<Box<dyn Future<Output = Result<String, Problem>> + Send>>;
 
 /// Streams a document and each changed version. Not generic, so that it is compiled once for all routes.
 fn follow(
     app: &App,
     caller: Arc<Caller>,
     text: String,
-    look: Box<dyn Fn(Arc<Caller>) -> Looking + Send>,
+    look: Box<dyn Fn(Arc<Caller>) -> DocumentFuture + Send>,
 ) -> Result<Response, Problem> {
     let (mut events, response) = Events::open(app, Arc::clone(&caller))?;
     tokio::spawn(async move {
         let mut shown = Some(digest(&text));
-        let mut is_there = events.send(None, text).await;
+        let mut is_connected = events.send(None, text).await;
         let mut silent = Duration::ZERO;
-        while is_there && !events.ended_within(LOOKED_AT_EVERY).await {
+        while is_connected && !events.ended_within(LOOKED_AT_EVERY).await {
             silent += LOOKED_AT_EVERY;
-            let looked = tokio::select! {
-                looked = look(Arc::clone(&caller)) => looked,
+            let fetched = tokio::select! {
+                fetched = look(Arc::clone(&caller)) => fetched,
                 () = events.ended() => return,
             };
-            match looked {
+            match fetched {
                 Ok(text) => {
                     let seen = Some(digest(&text));
                     if seen != shown {
-                        is_there = events.send(None, text).await;
+                        is_connected = events.send(None, text).await;
                         (shown, silent) = (seen, Duration::ZERO);
                     } else if silent >= SILENT_AT_MOST {
-                        is_there = events.keep_alive().await;
+                        is_connected = events.keep_alive().await;
                         silent = Duration::ZERO;
                     }
                 }
                 Err(problem) => {
-                    is_there = events.fail(&problem).await && problem.is_passing();
+                    is_connected = events.fail(&problem).await && problem.is_passing();
                     // Resend the document after the failure, so that the client sees the recovery.
                     shown = None;
                 }
@@ -141,13 +141,13 @@ impl Events {
     /// # Errors
     /// Returns an error if there are too many streams, which must leave connections for other requests.
     pub(super) fn open(app: &App, caller: Arc<Caller>) -> Result<(Self, Response), Problem> {
-        let place = app.streams.acquire(&caller.party)?;
+        let permit = app.streams.acquire(&caller.party)?;
         let (sender, receiver) = mpsc::channel(EVENTS_MAX);
         let headers =
             [("content-type", EVENT_STREAM), ("cache-control", "no-store"), ("x-accel-buffering", "no")];
         let response = (headers, Body::from_stream(Chunks(receiver))).into_response();
         let (room, closing) = (app.answer_room.clone(), app.closing.clone());
-        Ok((Self { sender, room, closing, caller, _place: place }, response))
+        Ok((Self { sender, room, closing, caller, _place: permit }, response))
     }
 
     /// Sends one line of data. The client presents `id` when it reconnects. Returns false if the client is gone.
@@ -198,17 +198,17 @@ impl Events {
     }
 
     async fn put(&mut self, event: String) -> bool {
-        let places = if event.len() > SMALL_BYTES_MAX { EVENTS_MAX } else { 1 };
-        let (event, goes_on) = match self.room.hold(event.into()) {
+        let slots = if event.len() > SMALL_BYTES_MAX { EVENTS_MAX } else { 1 };
+        let (event, continues) = match self.room.hold(event.into()) {
             Ok(event) => (event, true),
             // End the stream. A client that reconnects resumes at its position.
             Err(problem) => (event_of(&problem).into(), false),
         };
         tokio::select! {
-            room = self.sender.reserve_many(places) => {
-                let Some(place) = room.ok().and_then(|mut room| room.next()) else { return false };
-                place.send(event);
-                goes_on
+            room = self.sender.reserve_many(slots) => {
+                let Some(permit) = room.ok().and_then(|mut room| room.next()) else { return false };
+                permit.send(event);
+                continues
             }
             () = closed(&mut self.closing) => false,
             () = self.caller.turned_away() => false,
@@ -219,7 +219,7 @@ impl Events {
 /// Responds to a client that reconnects during a transient error. Browsers reconnect automatically only as long as they get a stream, and
 /// never after another status.
 pub(super) fn come_again(problem: &Problem) -> Response {
-    let events = format!("retry: {}\n{}", COME_AGAIN_AFTER.as_millis(), event_of(problem));
+    let events = format!("retry: {}\n{}", RECONNECT_DELAY.as_millis(), event_of(problem));
     ([("content-type", EVENT_STREAM), ("cache-control", "no-store")], events).into_response()
 }
 

@@ -83,14 +83,14 @@ async fn answer_caller(app: &App, mut request: Request, next: Next) -> Response 
         Err(problem) => return problem.into_response(),
     };
     request.extensions_mut().insert(By(Arc::clone(&caller)));
-    let answered = tokio::select! {
+    let outcome = tokio::select! {
         biased;
         response = next.run(request) => Some(response),
         () = caller.turned_away() => None,
     };
     // The request may have succeeded before the caller was rejected.
     if let Some(response) =
-        answered.filter(|response| response.status().is_success() || !caller.is_turned_away())
+        outcome.filter(|response| response.status().is_success() || !caller.is_turned_away())
     {
         return response;
     }
@@ -103,10 +103,10 @@ async fn answer_caller(app: &App, mut request: Request, next: Next) -> Response 
 /// Returns an error if required credentials are missing or wrong.
 async fn identify(app: &App, sender: &Sender, method: &Method, headers: &HeaderMap) -> Result<Who, Problem> {
     let address = sender.address.to_canonical();
-    let nobody = Who { user: None, password_stamp: None, address };
+    let anonymous = Who { user: None, password_stamp: None, address };
     if !app.logins.are_possible() {
         // Without authentication, all callers share the same connections.
-        return Ok(Who { address: IpAddr::V4(Ipv4Addr::UNSPECIFIED), ..nobody });
+        return Ok(Who { address: IpAddr::V4(Ipv4Addr::UNSPECIFIED), ..anonymous });
     }
     if is_of_console(method, headers)
         && let Some((user, right)) = find_session(app, address, headers).await?
@@ -118,14 +118,14 @@ async fn identify(app: &App, sender: &Sender, method: &Method, headers: &HeaderM
         return Ok(Who { user: Some(login.user.into()), password_stamp: Some(right.stamp.0), address });
     }
     if sender.user.is_some() {
-        return Ok(Who { user: sender.user.clone(), ..nobody });
+        return Ok(Who { user: sender.user.clone(), ..anonymous });
     }
     let is_asked = app.logins.asks_certificates && sender.is_encrypted;
     if app.logins.voucher.demand() == Demand::Required || is_asked {
         let detail = "this broker serves nobody who has not logged in: send a name and a password";
         return Err(refusal(detail));
     }
-    Ok(nobody)
+    Ok(anonymous)
 }
 
 /// Returns the user of the request's console session, if any.

@@ -24,9 +24,9 @@ use super::server::Sender;
 use super::traffic::now;
 
 /// How long a verified password is trusted without another check, unless any password changes.
-const RIGHT_FOR: Duration = Duration::from_secs(1);
+const CACHE_TTL: Duration = Duration::from_secs(1);
 /// Maximum number of cached passwords.
-const REMEMBERED_MAX: usize = 1_000;
+const CACHED_MAX: usize = 1_000;
 /// Longer names and passwords are rejected.
 const BYTES_MAX: usize = 8 * 1024;
 
@@ -192,7 +192,7 @@ impl Passwords {
             .await
         {
             Ok(CheckPasswordResponse { stamp }) => {
-                Ok(cached.insert(Right { until: now() + RIGHT_FOR, changes, stamp }).clone())
+                Ok(cached.insert(Right { until: now() + CACHE_TTL, changes, stamp }).clone())
             }
             Err(error) if error.code() == ErrorCode::InvalidRequest => {
                 *cached = None;
@@ -204,7 +204,7 @@ impl Passwords {
 
     fn find(&self, digest: &[u8]) -> Slot {
         let mut right = self.lock();
-        if right.len() >= REMEMBERED_MAX && !right.contains_key(digest) {
+        if right.len() >= CACHED_MAX && !right.contains_key(digest) {
             // Keep only the entries that a request is using.
             right.retain(|_, slot| Arc::strong_count(slot) > 1);
         }

@@ -12,7 +12,7 @@ use rustix::net::{
 const BACKLOG: i32 = 1024;
 
 /// A client that accepts no data for this long is considered gone.
-const TAKEN_WITHIN_MS: u32 = 120_000;
+const USER_TIMEOUT_MS: u32 = 120_000;
 
 /// A bound port that is not listening yet.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ impl Port {
         // A restart must not wait for the previous run's connections to time out.
         sockopt::set_socket_reuseaddr(&socket, true)?;
         // Accepted connections inherit this. Without it, a client that stops reading keeps its connection forever.
-        sockopt::set_tcp_user_timeout(&socket, TAKEN_WITHIN_MS)?;
+        sockopt::set_tcp_user_timeout(&socket, USER_TIMEOUT_MS)?;
         bind(&socket, &address)?;
         let address = SocketAddr::try_from(getsockname(&socket)?)?;
         Ok((socket, address))
@@ -94,7 +94,7 @@ mod tests {
         let _client = TcpStream::connect(address).unwrap();
         listener.set_nonblocking(false).unwrap();
         let (connection, _) = listener.accept().unwrap();
-        assert_eq!(sockopt::tcp_user_timeout(&connection).unwrap(), TAKEN_WITHIN_MS);
+        assert_eq!(sockopt::tcp_user_timeout(&connection).unwrap(), USER_TIMEOUT_MS);
     }
 
     #[test]

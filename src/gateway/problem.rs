@@ -61,8 +61,8 @@ impl Problem {
 
     /// Prefixes the detail with the location of the error.
     #[must_use]
-    pub(super) fn within(self, place: &str) -> Self {
-        Self { detail: format!("{place}: {}", self.detail), ..self }
+    pub(super) fn within(self, location: &str) -> Self {
+        Self { detail: format!("{location}: {}", self.detail), ..self }
     }
 
     /// Adds a field to the document.

@@ -13,7 +13,7 @@ use super::problem::Problem;
 /// Maximum number of individually tracked clients. All further clients share one allowance.
 const CLIENTS_MAX: usize = 10_000;
 /// The burst window: this much unused allowance may be spent at once.
-const SAVED_UP: Duration = Duration::from_secs(1);
+const BURST: Duration = Duration::from_secs(1);
 
 /// Limits each client's average request rate with the generic cell rate algorithm (ITU-T I.371).
 #[derive(Debug)]
@@ -30,7 +30,7 @@ pub(super) struct Rate {
 impl Rate {
     /// Creates a limit of `per_second` requests per second.
     pub(super) fn of(per_second: NonZeroU32) -> Self {
-        Self { interval: SAVED_UP / per_second.get(), through: BTreeMap::new(), sought: None }
+        Self { interval: BURST / per_second.get(), through: BTreeMap::new(), sought: None }
     }
 
     /// Charges one request to a client.
@@ -39,16 +39,16 @@ impl Rate {
     /// Returns an error with a retry delay if the request exceeds the rate.
     pub(super) fn take(&mut self, now: Instant, client: IpAddr) -> Result<(), Problem> {
         let client = Some(client);
-        let is_due = self.sought.is_none_or(|sought| now - sought >= SAVED_UP);
+        let is_due = self.sought.is_none_or(|swept_at| now - swept_at >= BURST);
         if is_due && self.through.len() >= CLIENTS_MAX && !self.through.contains_key(&client) {
             // A client that has been idle long enough is equivalent to a new one.
             self.through.retain(|_, through| *through > now);
             self.sought = Some(now);
         }
-        let has_place = self.through.len() < CLIENTS_MAX || self.through.contains_key(&client);
-        let through = self.through.entry(client.filter(|_| has_place)).or_insert(now);
+        let is_tracked = self.through.len() < CLIENTS_MAX || self.through.contains_key(&client);
+        let through = self.through.entry(client.filter(|_| is_tracked)).or_insert(now);
         let next = (*through).max(now) + self.interval;
-        let early = next.saturating_duration_since(now + SAVED_UP);
+        let early = next.saturating_duration_since(now + BURST);
         if early > Duration::ZERO {
             let detail =
                 "this address sends more requests than listen.http_rate allows; send several records in one";

@@ -62,12 +62,12 @@ impl AnswerRoom {
 
     /// Charges a whole response to the budget, or returns a problem instead. Streams pass through, because their events are charged
     /// individually.
-    pub(super) async fn keep(&self, answer: Response) -> Response {
-        let length = answer.body().size_hint().exact();
+    pub(super) async fn keep(&self, response: Response) -> Response {
+        let length = response.body().size_hint().exact();
         if length.is_none_or(|length| length <= SMALL_BYTES_MAX as u64) {
-            return answer;
+            return response;
         }
-        let (head, body) = answer.into_parts();
+        let (head, body) = response.into_parts();
         let text = to_bytes(body, usize::MAX).await.map_err(|_| Problem::bug());
         match text.and_then(|text| self.hold(text)) {
             Ok(text) => Response::from_parts(head, Body::from(text)),

@@ -28,9 +28,9 @@ use super::traffic::now;
 /// next request closes first.
 pub(super) const HEAD_WITHIN: Duration = Duration::from_secs(90);
 /// The grace period for running requests when the node stops.
-const END_WITHIN: Duration = Duration::from_secs(2);
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
 /// The delay after a failed accept, for example for lack of descriptors.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The sender of a request.
 #[derive(Clone, Debug)]
@@ -100,14 +100,14 @@ pub(super) async fn serve(
             }
             Err(error) => {
                 tracing::debug!(%error, "an HTTP connection could not be accepted");
-                sleep(ACCEPT_AGAIN).await;
+                sleep(ACCEPT_RETRY_DELAY).await;
             }
         }
     }
     drop(listener);
     let all = u32::try_from(sockets_max).unwrap_or(u32::MAX);
     // Connections that are still open then are dropped.
-    let _ = timeout(END_WITHIN, sockets.acquire_many(all)).await;
+    let _ = timeout(SHUTDOWN_GRACE, sockets.acquire_many(all)).await;
 }
 
 async fn attend(
@@ -121,8 +121,8 @@ async fn attend(
     let watched = link.clone();
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(sender.clone());
-        let answering = answer(router.clone(), request, watched.clone(), Arc::clone(&sender.connection));
-        async move { Ok::<_, Infallible>(answering.await) }
+        let responding = answer(router.clone(), request, watched.clone(), Arc::clone(&sender.connection));
+        async move { Ok::<_, Infallible>(responding.await) }
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())

@@ -12,7 +12,7 @@ use super::callers::Caller;
 use super::traffic::now;
 
 /// How long the sizes are cached.
-const TOLD_FOR: Duration = Duration::from_secs(10);
+const CACHE_TTL: Duration = Duration::from_secs(10);
 
 /// The most recently fetched sizes.
 #[derive(Debug, Default)]
@@ -23,7 +23,7 @@ impl Sizes {
     pub(super) async fn get(&self, node: &Caller) -> Result<Arc<[TopicSize]>, ClientError> {
         let mut found = self.0.lock().await;
         if let Some((at, sizes)) = &*found
-            && now() - *at < TOLD_FOR
+            && now() - *at < CACHE_TTL
         {
             return Ok(Arc::clone(sizes));
         }

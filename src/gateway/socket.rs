@@ -14,10 +14,10 @@ use tokio::task::yield_now;
 use tokio::time::timeout;
 
 /// How long a client may keep sending after its response, and how long it may stay silent before it closes.
-const CLOSED_WITHIN: Duration = Duration::from_secs(30);
-const SILENT_AT_MOST: Duration = Duration::from_secs(5);
+const LINGER_TIMEOUT: Duration = Duration::from_secs(30);
+const LINGER_IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The chunk size in which remaining input is discarded.
-const THROWN_BYTES: usize = 16 * 1024;
+const DISCARD_BYTES: usize = 16 * 1024;
 
 /// The socket for reading requests and writing responses.
 #[derive(Debug)]
@@ -88,16 +88,16 @@ pub(super) async fn close(stream: &TcpStream) {
         // The client is gone.
         return;
     }
-    let throw_away = async {
-        let mut thrown = Vec::new();
-        while timeout(SILENT_AT_MOST, stream.readable()).await.is_ok_and(|readable| readable.is_ok()) {
-            thrown.resize(THROWN_BYTES, 0);
-            match unless_blocked(stream.try_read(&mut thrown)) {
+    let discard = async {
+        let mut discarded = Vec::new();
+        while timeout(LINGER_IDLE_TIMEOUT, stream.readable()).await.is_ok_and(|readable| readable.is_ok()) {
+            discarded.resize(DISCARD_BYTES, 0);
+            match unless_blocked(stream.try_read(&mut discarded)) {
                 Some(Ok(0) | Err(_)) => return,
                 Some(Ok(_)) | None => yield_now().await,
             }
         }
     };
     // A slower client is disconnected.
-    let _ = timeout(CLOSED_WITHIN, throw_away).await;
+    let _ = timeout(LINGER_TIMEOUT, discard).await;
 }

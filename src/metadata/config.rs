@@ -300,9 +300,9 @@ fn find(key: &str) -> Option<&'static Setting> {
 }
 
 fn unknown(key: &str) -> String {
-    let meant = if key.len() <= KEY_BYTES_TOLD_MAX { nearest(key, keys()) } else { None };
-    let remedy = match meant {
-        Some(meant) => format!("did you mean {meant}?"),
+    let suggestion = if key.len() <= KEY_BYTES_TOLD_MAX { nearest(key, keys()) } else { None };
+    let remedy = match suggestion {
+        Some(suggestion) => format!("did you mean {suggestion}?"),
         None => {
             let with_effect: Vec<_> = SETTINGS.iter().map(|setting| setting.key).collect();
             format!("this version has {}", with_effect.join(", "))

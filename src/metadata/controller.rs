@@ -312,7 +312,7 @@ impl Controller {
     /// is still applied once it is logged, and nothing else is decided before then.
     pub fn give_up_waiting(&mut self) -> Vec<(Origin, Decision)> {
         let refuse = |reason, message: &str| Err(Refusal { reason, message: message.to_owned() });
-        let in_hand = self.current.as_mut().and_then(|current| current.origin.take()).map(|origin| {
+        let in_progress = self.current.as_mut().and_then(|current| current.origin.take()).map(|origin| {
             let message =
                 "the disk is full: the change will be made once there is free space, unless the broker stops first";
             (origin, refuse(Reason::TimedOut, message))
@@ -321,7 +321,7 @@ impl Controller {
             let message = "the disk is full: nothing was changed; free up space and retry";
             (origin, refuse(Reason::DiskFull, message))
         });
-        in_hand.into_iter().chain(queued).collect()
+        in_progress.into_iter().chain(queued).collect()
     }
 
     fn decide(&mut self, catalog: &Catalog, command: Command) -> Result<(Decided, Option<Change>), Refusal> {
@@ -348,7 +348,9 @@ impl Controller {
             Command::Delete(request) => delete(catalog, &request),
             Command::AlterUser(request) => users::alter(catalog, &request, self.level),
             Command::AlterAcls(request) => permissions::alter(catalog, request, self.level),
-            Command::Layout(wish) => layout::deciding::decide(catalog, wish, &self.outdated),
+            Command::Layout(layout_change) => {
+                layout::deciding::decide(catalog, layout_change, &self.outdated)
+            }
             Command::AlterQuota(request) => quotas::alter(catalog, request, self.level),
             Command::ProducerIds { count } => {
                 let first = catalog.producer_next().get();
@@ -439,7 +441,7 @@ fn add_partitions(catalog: &Catalog, request: &AddPartitions) -> Result<(Decided
 
 fn delete(catalog: &Catalog, request: &DeleteTopic) -> Result<(Decided, Option<Change>), Refusal> {
     let id = known(catalog, &request.name)?.id;
-    if request.id.is_some_and(|meant| meant != id) {
+    if request.id.is_some_and(|expected| expected != id) {
         let message =
             format!("topic {:?} was deleted and created again; it has another id now", request.name);
         return Err(Refusal { reason: Reason::UnknownTopicOrPartition, message });

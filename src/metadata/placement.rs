@@ -15,16 +15,16 @@ pub fn owner(partition: PartitionId, shards: u16) -> ShardId {
     }
     let first = u64::from_le_bytes(first_half(partition.topic.0))
         ^ u64::from_be_bytes(second_half(partition.topic.0));
-    let place = (first % u64::from(shards) + u64::from(partition.index.get())) % u64::from(shards);
-    ShardId(u16::try_from(place).expect("less than the number of shards"))
+    let position = (first % u64::from(shards) + u64::from(partition.index.get())) % u64::from(shards);
+    ShardId(u16::try_from(position).expect("less than the number of shards"))
 }
 
 fn first_half(id: [u8; 16]) -> [u8; 8] {
-    core::array::from_fn(|place| id[place])
+    core::array::from_fn(|position| id[position])
 }
 
 fn second_half(id: [u8; 16]) -> [u8; 8] {
-    core::array::from_fn(|place| id[place + 8])
+    core::array::from_fn(|position| id[position + 8])
 }
 
 #[cfg(test)]

@@ -36,12 +36,12 @@ pub(super) fn sections(file: &[u8]) -> Result<Vec<Section>, String> {
     let mut sections = Vec::new();
     let mut open: Option<(usize, &str, String)> = None;
     let end_of_line = if text.contains('\n') { '\n' } else { '\r' };
-    for (place, line) in text.split(end_of_line).map(str::trim).enumerate() {
+    for (index, line) in text.split(end_of_line).map(str::trim).enumerate() {
         if let Some(label) = between(line, "-----BEGIN ") {
             if let Some((begun, label, _)) = open {
                 return Err(unfinished(label, begun));
             }
-            open = Some((place, label, String::new()));
+            open = Some((index, label, String::new()));
         } else if let Some(label) = between(line, "-----END ") {
             match open.take() {
                 Some((begun, opened, body)) if opened == label => {
@@ -50,7 +50,7 @@ pub(super) fn sections(file: &[u8]) -> Result<Vec<Section>, String> {
                     sections.push(section);
                 }
                 Some((begun, opened, _)) => return Err(unfinished(opened, begun)),
-                None => return Err(format!("line {} ends a {label} that never began", place + 1)),
+                None => return Err(format!("line {} ends a {label} that never began", index + 1)),
             }
         } else if let Some((.., body)) = &mut open {
             body.push_str(line);

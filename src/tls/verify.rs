@@ -37,7 +37,7 @@ impl Judge {
         others: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        const STRANGER: Error = Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure);
+        const UNTRUSTED: Error = Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure);
         let in_use = self.in_use.get();
         let moment = Moment(i64::try_from(now.as_secs()).unwrap_or(i64::MAX));
         let authorities = match self.whom {
@@ -48,7 +48,7 @@ impl Judge {
             // Client certificates may come from the same authority.
             Whom::Node => in_use.nodes.as_ref().filter(|_| node_of(certificate).is_some()),
         };
-        authorities.ok_or(STRANGER)?.verify_client_cert(certificate, others, now).map(drop)
+        authorities.ok_or(UNTRUSTED)?.verify_client_cert(certificate, others, now).map(drop)
     }
 }
 

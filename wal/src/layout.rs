@@ -2,10 +2,10 @@
 
 use ringmain_wire::ids::{Offset, TimestampMs};
 
-/// Writes `field` at `place` of `bytes`.
+/// Writes `field` at `position` of `bytes`.
 #[inline]
-pub(crate) fn put(bytes: &mut [u8], place: usize, field: &[u8]) {
-    bytes[place..place + field.len()].copy_from_slice(field);
+pub(crate) fn put(bytes: &mut [u8], position: usize, field: &[u8]) {
+    bytes[position..position + field.len()].copy_from_slice(field);
 }
 
 /// Appends a list's item count in the format that [`Reader::list`] reads.
@@ -14,30 +14,30 @@ pub(crate) fn put_count(out: &mut Vec<u8>, count: usize) {
     out.extend_from_slice(&count.to_le_bytes());
 }
 
-/// The `N` bytes at `place`; the caller has checked the length.
+/// The `N` bytes at `position`; the caller has checked the length.
 #[inline]
-pub(crate) fn array<const N: usize>(bytes: &[u8], place: usize) -> [u8; N] {
+pub(crate) fn array<const N: usize>(bytes: &[u8], position: usize) -> [u8; N] {
     let mut field = [0; N];
-    field.copy_from_slice(&bytes[place..place + N]);
+    field.copy_from_slice(&bytes[position..position + N]);
     field
 }
 
-/// The `u16` at `place`.
+/// The `u16` at `position`.
 #[inline]
-pub(crate) fn u16_at(bytes: &[u8], place: usize) -> u16 {
-    u16::from_le_bytes(array(bytes, place))
+pub(crate) fn u16_at(bytes: &[u8], position: usize) -> u16 {
+    u16::from_le_bytes(array(bytes, position))
 }
 
-/// The `u32` at `place`.
+/// The `u32` at `position`.
 #[inline]
-pub(crate) fn u32_at(bytes: &[u8], place: usize) -> u32 {
-    u32::from_le_bytes(array(bytes, place))
+pub(crate) fn u32_at(bytes: &[u8], position: usize) -> u32 {
+    u32::from_le_bytes(array(bytes, position))
 }
 
-/// The `u64` at `place`.
+/// The `u64` at `position`.
 #[inline]
-pub(crate) fn u64_at(bytes: &[u8], place: usize) -> u64 {
-    u64::from_le_bytes(array(bytes, place))
+pub(crate) fn u64_at(bytes: &[u8], position: usize) -> u64 {
+    u64::from_le_bytes(array(bytes, position))
 }
 
 /// Reads fields from the front of `bytes`. Missing bytes yield `None`, never a panic.

@@ -121,8 +121,8 @@ impl TopicId {
 impl fmt::Display for TopicId {
     /// Hyphenated UUID.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, byte) in self.0.iter().enumerate() {
-            if matches!(place, 4 | 6 | 8 | 10) {
+        for (position, byte) in self.0.iter().enumerate() {
+            if matches!(position, 4 | 6 | 8 | 10) {
                 out.write_str("-")?;
             }
             write!(out, "{byte:02x}")?;

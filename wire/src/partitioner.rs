@@ -23,8 +23,8 @@ pub fn murmur2(bytes: &[u8]) -> i32 {
         hash = hash.wrapping_mul(MULTIPLIER) ^ mixed;
     }
     if !tail.is_empty() {
-        for (place, &byte) in tail.iter().enumerate() {
-            hash ^= u32::from(byte) << (8 * place);
+        for (position, &byte) in tail.iter().enumerate() {
+            hash ^= u32::from(byte) << (8 * position);
         }
         hash = hash.wrapping_mul(MULTIPLIER);
     }

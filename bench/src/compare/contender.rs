@@ -55,14 +55,14 @@ impl Halted {
     }
 
     /// Returns the process IDs of the contender at the given index.
-    pub(super) fn pids(&self, place: usize) -> &[u32] {
-        &self.pids[place]
+    pub(super) fn pids(&self, index: usize) -> &[u32] {
+        &self.pids[index]
     }
 
     /// Resumes one contender's processes until the returned guard is dropped.
-    pub(super) fn run(&self, place: usize) -> Running<'_> {
-        self.halts.resume(&self.pids[place]);
-        Running { pids: &self.pids[place], halts: &self.halts }
+    pub(super) fn run(&self, index: usize) -> Running<'_> {
+        self.halts.resume(&self.pids[index]);
+        Running { pids: &self.pids[index], halts: &self.halts }
     }
 }
 

@@ -75,7 +75,7 @@ pub trait Audience {
 pub fn compare(
     options: &CompareOptions,
     stop: &Stop,
-    audience: &mut dyn Audience,
+    observer: &mut dyn Audience,
 ) -> Result<Comparison, MeasureError> {
     options.scenario.check()?;
     if !(1..=1_000).contains(&options.rounds) || options.contenders.is_empty() {
@@ -89,19 +89,19 @@ pub fn compare(
         options.scenario.check_readable()?;
     }
     let halted = Halted::find(&options.contenders, &options.scenario, stop.halts())?;
-    let warmed = warm_up::warm_up(options, &halted, stop, audience);
+    let warmed = warm_up::warm_up(options, &halted, stop, observer);
     let limit = options.limit.as_ref().map(Turn::Limit);
     let contenders =
-        options.contenders.iter().enumerate().map(|(place, contender)| Turn::Contender(place, contender));
+        options.contenders.iter().enumerate().map(|(index, contender)| Turn::Contender(index, contender));
     let turns: Vec<Turn<'_>> = limit.into_iter().chain(contenders).collect();
     let mut slots = Vec::new();
     let mut failure = None;
     'rounds: for round in 1..=options.rounds {
         for turn in &turns {
-            match measure_slot(options, turn, round, &halted, stop, audience) {
+            match measure_slot(options, turn, round, &halted, stop, observer) {
                 Ok(Some(mut slot)) => {
-                    if let Turn::Contender(place, _) = turn {
-                        slot.run.notes.extend(warmed[*place].clone());
+                    if let Turn::Contender(index, _) = turn {
+                        slot.run.notes.extend(warmed[*index].clone());
                     }
                     slots.push(slot);
                 }
@@ -126,15 +126,15 @@ fn measure_slot(
     round: u32,
     halted: &Halted,
     stop: &Stop,
-    audience: &mut dyn Audience,
+    observer: &mut dyn Audience,
 ) -> Result<Option<Slot>, MeasureError> {
     let mut attempts = 0;
     let mut before = None;
     loop {
         attempts += 1;
         let (target, rounds) = (turn.name().to_owned(), options.rounds);
-        audience.slot(SlotBegins { target, round, rounds, attempt: attempts });
-        let run = measure_once(options, turn, halted, stop, audience)?;
+        observer.slot(SlotBegins { target, round, rounds, attempt: attempts });
+        let run = measure_once(options, turn, halted, stop, observer)?;
         if stop.is_requested() {
             return Ok(None);
         }
@@ -184,7 +184,7 @@ fn measure_once(
     turn: &Turn<'_>,
     halted: &Halted,
     stop: &Stop,
-    audience: &mut dyn Audience,
+    observer: &mut dyn Audience,
 ) -> Result<Run, MeasureError> {
     let mut measurement = Measurement {
         scenario: options.scenario.clone(),
@@ -196,7 +196,7 @@ fn measure_once(
         verify: false,
         stages: false,
     };
-    let pulse: &mut dyn FnMut(Pulse) = &mut |pulse| audience.pulse(pulse);
+    let pulse: &mut dyn FnMut(Pulse) = &mut |pulse| observer.pulse(pulse);
     match turn {
         Turn::Limit(limit) => {
             measurement.scenario = echoed(&options.scenario);
@@ -205,10 +205,10 @@ fn measure_once(
             let mut echo = EchoTarget::start(limit, &measurement.scenario)?;
             measure(&mut echo, &measurement, stop, Some(pulse))
         }
-        Turn::Contender(place, contender) => {
-            let _running = halted.run(*place);
+        Turn::Contender(index, contender) => {
+            let _running = halted.run(*index);
             measurement.url = contender.url.clone();
-            measurement.pids = halted.pids(*place).to_vec();
+            measurement.pids = halted.pids(*index).to_vec();
             measurement.verify = options.verify;
             let url: TargetUrl = contender.url.parse()?;
             let mut target = contender::open_awake(&url, &options.scenario)?;

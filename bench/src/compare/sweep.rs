@@ -24,7 +24,7 @@ pub struct SweepOptions {
 pub fn sweep(
     options: &SweepOptions,
     stop: &Stop,
-    audience: &mut dyn Audience,
+    observer: &mut dyn Audience,
 ) -> Result<Sweep, MeasureError> {
     let steps = options.steps()?;
     let mut sweep = Sweep {
@@ -37,7 +37,7 @@ pub fn sweep(
     };
     for (&value, step) in options.values.iter().zip(&steps) {
         let place = format!("{} = {value}", options.parameter);
-        let compared = compare(step, stop, &mut At { audience, place: &place });
+        let compared = compare(step, stop, &mut At { audience: observer, place: &place });
         let failure = match compared {
             Err(error) if sweep.points.is_empty() => return Err(error),
             Err(error) => Some(error.to_string()),

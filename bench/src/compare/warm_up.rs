@@ -17,22 +17,22 @@ pub(super) fn warm_up(
     options: &CompareOptions,
     halted: &Halted,
     stop: &Stop,
-    audience: &mut dyn Audience,
+    observer: &mut dyn Audience,
 ) -> Vec<Option<String>> {
     let duration_seconds = options.scenario.duration_seconds.min(SECONDS_MAX);
     let scenario = Scenario { duration_seconds, warm_up_seconds: 0.0, ..options.scenario.clone() };
     let short = CompareOptions { scenario, verify: false, ..options.clone() };
-    let warm = |(place, contender)| {
-        let turn = Turn::Contender(place, contender);
+    let warm = |(index, contender)| {
+        let turn = Turn::Contender(index, contender);
         let mut before: Option<Run> = None;
         for runs in 1..=options.warm_up_runs_max {
-            audience.slot(SlotBegins {
+            observer.slot(SlotBegins {
                 target: turn.name().to_owned(),
                 round: 0,
                 rounds: options.rounds,
                 attempt: runs,
             });
-            let run = measure_once(&short, &turn, halted, stop, audience).ok()?;
+            let run = measure_once(&short, &turn, halted, stop, observer).ok()?;
             if stop.is_requested() {
                 return None;
             }

@@ -96,10 +96,10 @@ fn outages(ledger: &Ledger) -> Option<Outages> {
 
 fn seconds(figures: Vec<SecondFigures>, ledger: &Ledger, sampled: &Sampled) -> Vec<Second> {
     let whole = ledger.measured_seconds();
-    let second = |(place, figures): (usize, SecondFigures)| {
-        let sample = sampled.seconds.get(place);
+    let second = |(index, figures): (usize, SecondFigures)| {
+        let sample = sampled.seconds.get(index);
         Second {
-            ended_at: rounded((place as f64 + 1.0).min(whole)),
+            ended_at: rounded((index as f64 + 1.0).min(whole)),
             produced_records: figures.produced_records,
             consumed_records: figures.consumed_records,
             send_to_ack: figures.send_to_ack,
@@ -117,11 +117,11 @@ fn seconds(figures: Vec<SecondFigures>, ledger: &Ledger, sampled: &Sampled) -> V
 /// Combines the integrity checks of all readers that had to read every record. Returns `None` if there was no such reader, or if the run
 /// ended before one started.
 fn integrity(ledger: &Ledger, readers: &[ReaderOutcome], interrupted: bool) -> Option<Integrity> {
-    let mut judged = readers.iter().filter(|outcome| outcome.awaited && outcome.began).peekable();
-    judged.peek()?;
+    let mut checked = readers.iter().filter(|outcome| outcome.awaited && outcome.began).peekable();
+    checked.peek()?;
     let mut integrity =
         Integrity { acknowledged_records: ledger.acknowledged_records, ..Integrity::default() };
-    for ReaderOutcome { reader, was_reading, .. } in judged {
+    for ReaderOutcome { reader, was_reading, .. } in checked {
         let verdict = reader.judge(&ledger.acknowledged_sequences);
         integrity.readers += 1;
         integrity.found_records += verdict.found;

@@ -26,12 +26,12 @@ impl Ranges {
 
     /// Removes a number and returns whether it was present.
     pub(crate) fn remove(&mut self, number: u64) -> bool {
-        let place = self.ranges.partition_point(|range| range.end <= number);
-        let Some(range) = self.ranges.get(place).filter(|range| range.contains(&number)).cloned() else {
+        let index = self.ranges.partition_point(|range| range.end <= number);
+        let Some(range) = self.ranges.get(index).filter(|range| range.contains(&number)).cloned() else {
             return false;
         };
         let rest = [range.start..number, number + 1..range.end];
-        self.ranges.splice(place..=place, rest.into_iter().filter(|range| !range.is_empty()));
+        self.ranges.splice(index..=index, rest.into_iter().filter(|range| !range.is_empty()));
         true
     }
 

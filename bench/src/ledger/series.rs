@@ -85,13 +85,13 @@ impl Series {
     /// Returns the second that contains `at`, or `None` if it is already closed.
     fn second(&mut self, at: u64) -> Option<&mut OpenSecond> {
         let number = usize::try_from(at / SECOND).expect("a run is shorter than that");
-        let place = number.checked_sub(self.closed.len())?;
-        if place >= self.open.len() {
-            self.open.resize_with(place + 1, OpenSecond::default);
+        let index = number.checked_sub(self.closed.len())?;
+        if index >= self.open.len() {
+            self.open.resize_with(index + 1, OpenSecond::default);
         }
         let too_many = self.open.len().saturating_sub(OPEN_SECONDS);
         self.closed.extend(self.open.drain(..too_many).map(OpenSecond::close));
-        self.open.get_mut(place - too_many)
+        self.open.get_mut(index - too_many)
     }
 }
 

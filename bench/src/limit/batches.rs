@@ -81,10 +81,10 @@ fn microseconds(duration: Duration, mut work: impl FnMut()) -> f64 {
     // The first iteration pays for page faults and cold caches.
     work();
     let began = Stopwatch::start();
-    let mut turns = 0;
-    while turns == 0 || began.elapsed() < duration {
+    let mut iterations = 0;
+    while iterations == 0 || began.elapsed() < duration {
         work();
-        turns += 1;
+        iterations += 1;
     }
-    rounded(began.seconds() * 1e6 / f64::from(turns))
+    rounded(began.seconds() * 1e6 / f64::from(iterations))
 }

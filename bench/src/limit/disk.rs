@@ -96,7 +96,7 @@ pub(super) fn stream(
     duration: Duration,
 ) -> Result<StreamReport, LimitError> {
     let operations = u32::try_from(depth).expect("depths are small");
-    let mut carrier = driver.begin(operations, None)?;
+    let mut engine = driver.begin(operations, None)?;
     let mut latencies = Latencies::new();
     let mut position = 0;
     let mut transferred_bytes = 0;
@@ -112,8 +112,8 @@ pub(super) fn stream(
                 let place = file.place(position, block_bytes);
                 submitted[token as usize] = Stopwatch::start();
                 match direction {
-                    Direction::SyncedWrite => carrier.write_synced(file, buffer, block_bytes, place, token),
-                    Direction::Read => carrier.read(file, buffer, place, token),
+                    Direction::SyncedWrite => engine.write_synced(file, buffer, block_bytes, place, token),
+                    Direction::Read => engine.read(file, buffer, place, token),
                 }
                 .map_err(file.error("submitting a block"))?;
                 position = place + block_bytes as u64;
@@ -123,7 +123,7 @@ pub(super) fn stream(
         if in_flight == 0 {
             break;
         }
-        carrier.turn(&mut completions).map_err(LimitError::io("waiting for the disk"))?;
+        engine.turn(&mut completions).map_err(LimitError::io("waiting for the disk"))?;
         for completion in completions.drain(..) {
             let Completion::Block { token, buffer, transferred } = completion else {
                 unreachable!("only blocks were submitted")

@@ -37,11 +37,11 @@ impl Driver {
         operations: u32,
         spin: Option<Duration>,
     ) -> Result<Box<dyn Carrier>, LimitError> {
-        let begun: io::Result<Box<dyn Carrier>> = match self {
+        let created: io::Result<Box<dyn Carrier>> = match self {
             Self::Uring => ProbeRing::new(operations, spin).map(|ring| Box::new(ring) as _),
             Self::Epoll => ProbeEpoll::new(spin).map(|epoll| Box::new(epoll) as _),
         };
-        begun.map_err(LimitError::NoRing)
+        created.map_err(LimitError::NoRing)
     }
 }
 

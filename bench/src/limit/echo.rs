@@ -356,8 +356,8 @@ impl Echo {
         let followers = &self.connections[self.clients..];
         let has_it =
             |follower: &&EchoConnection| (follower.answered_bytes / ANSWER_BYTES) as u64 >= group.requests;
-        let copies = usize::from(group.durable) + followers.iter().filter(has_it).count();
-        copies * 2 > 1 + followers.len()
+        let replicas = usize::from(group.durable) + followers.iter().filter(has_it).count();
+        replicas * 2 > 1 + followers.len()
     }
 
     /// Responds to the requests of committed groups, in order.

@@ -54,7 +54,7 @@ impl EchoTarget {
                 "from 1 to 2,048 for the bare durable echo",
             ),
             (
-                scenario.replicas.is_none_or(|copies| copies <= REPLICAS_MAX),
+                scenario.replicas.is_none_or(|replica_count| replica_count <= REPLICAS_MAX),
                 "replicas",
                 "at most 5 for the bare replicated echo",
             ),
@@ -78,8 +78,8 @@ impl EchoTarget {
     /// Fails if the filesystem lacks direct IO or durability, or if [`check`](Self::check) fails.
     pub(crate) fn start(options: &LimitOptions, scenario: &Scenario) -> Result<Self, LimitError> {
         Self::check(options, scenario)?;
-        let copies = scenario.replicas.unwrap_or(1);
-        let files = (0..copies).map(|_| ProbeFile::create(&options.directory, options.file_bytes));
+        let replica_count = scenario.replicas.unwrap_or(1);
+        let files = (0..replica_count).map(|_| ProbeFile::create(&options.directory, options.file_bytes));
         let settings = settings(options, scenario);
         match &files.collect::<Result<Vec<_>, LimitError>>()?[..] {
             [only] => Self::start_on(only.try_clone()?, settings),
@@ -165,9 +165,9 @@ impl Target for EchoTarget {
 
     fn acknowledgement(&mut self) -> Result<Acknowledgement, TargetError> {
         let mut words = "written with O_DIRECT and RWF_DSYNC into a zero-written file".to_owned();
-        let copies = self.following.len() + 1;
-        if copies > 1 {
-            words.push_str(&format!(", by {} of {copies}", copies / 2 + 1));
+        let replica_count = self.following.len() + 1;
+        if replica_count > 1 {
+            words.push_str(&format!(", by {} of {replica_count}", replica_count / 2 + 1));
         }
         Ok(Acknowledgement { durability: Durability::Synced, words, stated_by: StatedBy::Broker })
     }

@@ -135,7 +135,7 @@ impl ProbeEpoll {
 impl Socket {
     /// Tries to receive. Returns `None` if the socket would block.
     fn try_receive(&mut self, buffer: &mut [u8]) -> Option<io::Result<usize>> {
-        let room = buffer.len();
+        let capacity = buffer.len();
         let received = match recv(&self.descriptor, buffer, RecvFlags::DONTWAIT) {
             Err(Errno::AGAIN) => {
                 self.may_receive = false;
@@ -145,7 +145,7 @@ impl Socket {
             Err(error) => Err(error.into()),
         };
         // A short read means that the socket is drained.
-        self.may_receive = self.is_half_closed || !matches!(received, Ok(length) if length < room);
+        self.may_receive = self.is_half_closed || !matches!(received, Ok(length) if length < capacity);
         self.is_receiving = false;
         Some(received)
     }

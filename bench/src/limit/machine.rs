@@ -133,10 +133,10 @@ fn gigabytes_per_second(bytes: usize, duration: Duration, mut work: impl FnMut()
     // The first iteration pays for page faults and cold caches.
     work();
     let began = Stopwatch::start();
-    let mut turns = 0;
-    while turns == 0 || began.elapsed() < duration {
+    let mut iterations = 0;
+    while iterations == 0 || began.elapsed() < duration {
         work();
-        turns += 1;
+        iterations += 1;
     }
-    rounded((bytes * turns) as f64 / began.seconds() / 1e9)
+    rounded((bytes * iterations) as f64 / began.seconds() / 1e9)
 }

@@ -59,15 +59,15 @@ impl Sampler {
                 let wait = at.saturating_sub(began.elapsed());
                 is_over.recv_timeout(wait) == Err(RecvTimeoutError::Timeout)
             };
-            let mut goes_on = wait_until(warm_up);
+            let mut is_running = wait_until(warm_up);
             let mut samples = Samples::begin(pids, cpus, stages);
             let mut second = 1;
-            while goes_on && SECOND * second <= window {
-                goes_on = wait_until(warm_up + SECOND * second);
+            while is_running && SECOND * second <= window {
+                is_running = wait_until(warm_up + SECOND * second);
                 samples.take_second();
                 second += 1;
             }
-            if goes_on {
+            if is_running {
                 wait_until(warm_up + window);
             }
             samples.end()

@@ -71,7 +71,7 @@ fn parse_stat(stat: &str) -> Option<Usage> {
     // A name may contain any character, including parentheses.
     let (_, fields) = stat.rsplit_once(')')?;
     let fields: Vec<&str> = fields.split_ascii_whitespace().collect();
-    let number = |place: usize| fields.get(place - 1)?.parse::<u64>().ok();
+    let number = |position: usize| fields.get(position - 1)?.parse::<u64>().ok();
     let resident_bytes = number(22)? * rustix::param::page_size() as u64;
     Some(Usage { ticks: number(12)? + number(13)?, resident_bytes, ..Usage::default() })
 }

@@ -87,8 +87,8 @@ fn by_second(
 ) -> Option<Chart> {
     let series = targets.iter().map(|Rounds { name, paint, runs }| {
         let seconds = runs.iter().map(|run| run.seconds.len()).max().unwrap_or(0);
-        let points = (0..seconds).filter_map(|place| {
-            let seconds = runs.iter().filter_map(|run| run.seconds.get(place));
+        let points = (0..seconds).filter_map(|index| {
+            let seconds = runs.iter().filter_map(|run| run.seconds.get(index));
             let ended_at = seconds.clone().map(|second| second.ended_at).next()?;
             point(ended_at, seconds.filter_map(&figure))
         });

@@ -74,7 +74,7 @@ fn runs_of<'a>(section: &'a Section<'_>) -> impl Iterator<Item = &'a Run> {
 /// Returns CSS that overrides the charts' light-background colours according to the reader's colour scheme.
 fn colors() -> String {
     let mut style = String::new();
-    let classes = TARGETS.iter().enumerate().map(|(place, colors)| (format!("target-{place}"), colors));
+    let classes = TARGETS.iter().enumerate().map(|(index, colors)| (format!("target-{index}"), colors));
     let classes: Vec<_> = classes.chain([("limit".to_owned(), &LIMIT)]).collect();
     for (class, (on_white, _)) in &classes {
         writeln!(style, ".{class} {{ color: {on_white} }}").expect("writing to a String does not fail");
@@ -286,8 +286,8 @@ fn load(scenario: &Scenario, parameter: Option<&str>) -> String {
         counted("consumers", "consumer"),
         counted("partitions", "partition"),
         figure("replicas")
-            .filter(|copies| *copies > 1.0)
-            .map(|copies| format!("{} replicas", number(copies))),
+            .filter(|replicas| *replicas > 1.0)
+            .map(|replicas| format!("{} replicas", number(replicas))),
         window,
     ];
     let sentence = parts.into_iter().flatten().collect::<Vec<_>>().join("; ");

@@ -33,12 +33,12 @@ impl Paint {
 
     /// Returns the target's CSS class.
     pub(super) fn class(self) -> String {
-        self.color.map_or("limit".to_owned(), |place| format!("target-{place}"))
+        self.color.map_or("limit".to_owned(), |index| format!("target-{index}"))
     }
 
     /// Returns the colour for a white background, used by files without a stylesheet.
     pub(super) fn on_white(self) -> &'static str {
-        self.color.map_or(LIMIT, |place| TARGETS[place]).0
+        self.color.map_or(LIMIT, |index| TARGETS[index]).0
     }
 }
 
@@ -61,10 +61,10 @@ impl Palette {
         if self.limits.iter().any(|limit| limit == name) {
             return Paint { color: None, dashed };
         }
-        let place = self.names.iter().position(|known| known == name).unwrap_or_else(|| {
+        let index = self.names.iter().position(|known| known == name).unwrap_or_else(|| {
             self.names.push(name.to_owned());
             self.names.len() - 1
         });
-        Paint { color: Some(place % TARGETS.len()), dashed }
+        Paint { color: Some(index % TARGETS.len()), dashed }
     }
 }

@@ -42,19 +42,19 @@ pub(super) fn sections(documents: &[Document]) -> Result<Vec<Section<'_>>, Damag
     }
     let mut sections = Vec::new();
     let mut rest = documents;
-    while let Some((first, behind)) = rest.split_first() {
-        rest = behind;
+    while let Some((first, remaining)) = rest.split_first() {
+        rest = remaining;
         sections.push(match &first.content {
             Content::Comparison(comparison) => of_comparison(comparison, &mut palette)?,
             Content::Sweep(sweep) => of_sweep(sweep, &mut palette),
             Content::Run(run) => {
                 let mut runs = vec![&**run];
-                while let Some((Content::Run(next), behind)) =
-                    rest.split_first().map(|(next, behind)| (&next.content, behind))
+                while let Some((Content::Run(next), remaining)) =
+                    rest.split_first().map(|(next, remaining)| (&next.content, remaining))
                     && is_same_load(&next.scenario, &run.scenario)
                 {
                     runs.push(next);
-                    rest = behind;
+                    rest = remaining;
                 }
                 of_runs(&runs, &mut palette)?
             }
@@ -174,9 +174,10 @@ fn distinct_name(target: &MeasuredTarget, runs: &[&Run]) -> String {
         |target| &target.acknowledgement.words,
     ];
     let namesakes = || runs.iter().map(|run| &run.target).filter(|other| other.name == target.name);
-    let telling = parts.into_iter().filter(|part| namesakes().any(|other| part(other) != part(target)));
+    let distinguishing =
+        parts.into_iter().filter(|part| namesakes().any(|other| part(other) != part(target)));
     std::iter::once(target.name.as_str())
-        .chain(telling.map(|part| part(target)))
+        .chain(distinguishing.map(|part| part(target)))
         .collect::<Vec<_>>()
         .join(", ")
 }

@@ -94,8 +94,8 @@ fn write_table(
     let spread = |row: &Row<'_>, column: &Column| {
         Spread::of(row.rounds.runs.iter().filter_map(|run| (column.figure)(run)))
     };
-    let told = |column: &&Column| rows.iter().any(|row| spread(row, column).is_some());
-    let columns: Vec<&Column> = columns.iter().filter(told).collect();
+    let has_values = |column: &&Column| rows.iter().any(|row| spread(row, column).is_some());
+    let columns: Vec<&Column> = columns.iter().filter(has_values).collect();
     write!(out, "<div class=\"wide\"><table><caption>{caption}</caption>\n<thead><tr>")?;
     if let Some(at) = at {
         write!(out, "<th scope=\"col\" class=\"figure\">{}</th>", escape(at))?;

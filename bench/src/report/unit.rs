@@ -52,8 +52,8 @@ pub(super) fn measured(value: f64) -> String {
     let text = format!("{value:.decimals$}");
     let whole = text.split_once('.').map_or(text.len(), |(whole, _)| whole.len());
     let mut grouped = String::new();
-    for (place, digit) in text.char_indices() {
-        let ends_thousand = place < whole && (whole - place).is_multiple_of(3);
+    for (index, digit) in text.char_indices() {
+        let ends_thousand = index < whole && (whole - index).is_multiple_of(3);
         if ends_thousand && grouped.ends_with(|before: char| before.is_ascii_digit()) {
             grouped.push(',');
         }

@@ -188,11 +188,11 @@ fn spreads(figures_of: impl Fn(Figure) -> Vec<f64>) -> BTreeMap<Figure, Spread> 
 
 fn ratios(slots: &[Slot], targets: &[TargetFigures], limit: Option<&str>) -> Vec<Ratio> {
     let mut ratios = Vec::new();
-    for (place, TargetFigures { target, .. }) in targets.iter().enumerate() {
+    for (index, TargetFigures { target, .. }) in targets.iter().enumerate() {
         if limit == Some(target) {
             continue;
         }
-        let before = targets[..place].iter().map(|other| other.target.as_str());
+        let before = targets[..index].iter().map(|other| other.target.as_str());
         // Every target is compared with the limit, even if the limit was measured last.
         let others = limit.into_iter().chain(before.filter(|other| limit != Some(other)));
         ratios.extend(others.map(|other| ratio(slots, target, other)));

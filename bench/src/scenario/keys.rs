@@ -46,22 +46,22 @@ impl Keys {
     }
 
     /// Returns the key for `number`, using the given buffer. All keys of one kind have the same length.
-    pub(crate) fn spell(self, number: u64, room: &mut KeyRoom) -> &[u8] {
+    pub(crate) fn spell(self, number: u64, buffer: &mut KeyRoom) -> &[u8] {
         const SALTED: &KeyRoom = b"sale-item-123-0000";
         const SALT_DIGITS: usize = 4;
         match self {
             Self::Item => &SALTED[..SALTED.len() - SALT_DIGITS - 1],
             Self::SaltedItem => {
-                *room = *SALTED;
-                for (digit, place) in room.iter_mut().rev().zip(0..).take(SALT_DIGITS) {
-                    *digit += (number / 10_u64.pow(place) % 10) as u8;
+                *buffer = *SALTED;
+                for (digit, position) in buffer.iter_mut().rev().zip(0..).take(SALT_DIGITS) {
+                    *digit += (number / 10_u64.pow(position) % 10) as u8;
                 }
-                room
+                buffer
             }
             Self::None | Self::Uniform(_) | Self::Zipf { .. } | Self::Hot => {
-                let room = &mut room[..size_of::<u64>()];
-                room.copy_from_slice(&number.to_be_bytes());
-                room
+                let buffer = &mut buffer[..size_of::<u64>()];
+                buffer.copy_from_slice(&number.to_be_bytes());
+                buffer
             }
         }
     }

@@ -170,13 +170,13 @@ impl Scenario {
             (request_bytes <= 16 << 20, "batch_records", "such that a request has at most 16 MiB"),
             ((0.0..=60_000.0).contains(&self.linger_ms), "linger_ms", "from 0 to 60,000"),
             (
-                self.sampled_percent.is_none_or(|share| (0.0..=100.0).contains(&share)),
+                self.sampled_percent.is_none_or(|percent| (0.0..=100.0).contains(&percent)),
                 "sampled_percent",
                 "from 0 to 100",
             ),
             ((1..=1_000).contains(&self.topics), "topics", "from 1 to 1,000"),
             ((1..=100_000).contains(&self.partitions), "partitions", "from 1 to 100,000"),
-            (self.replicas.is_none_or(|copies| (1..=100).contains(&copies)), "replicas", "from 1 to 100"),
+            (self.replicas.is_none_or(|replicas| (1..=100).contains(&replicas)), "replicas", "from 1 to 100"),
             (self.producers > 0, "producers", "at least 1"),
             (
                 connections.iter().all(|&count| count <= CONNECTIONS_MAX),
@@ -235,7 +235,7 @@ impl Scenario {
             }
             None => Pace::ClosedLoop,
         };
-        let unanswered = match (self.rate, self.saturate) {
+        let outstanding = match (self.rate, self.saturate) {
             (Some(_), _) => self.in_flight.unwrap_or(IN_FLIGHT_MAX),
             (None, false) => self.in_flight.unwrap_or(1),
             (None, true) => {
@@ -245,7 +245,7 @@ impl Scenario {
         };
         Load {
             pace,
-            unanswered_per_producer: unanswered,
+            unanswered_per_producer: outstanding,
             batch_records: self.batch_records,
             linger: Duration::from_secs_f64(self.linger_ms / 1e3),
             warm_up: Duration::from_secs_f64(self.warm_up_seconds),

@@ -39,8 +39,8 @@ impl Dialler {
             (None, Some(_)) => {
                 return Err(url.wrong("a certificate is shown over TLS only, which takes ca=FILE"));
             }
-            (Some("system"), shown) => (Tls::trusting_host(), shown),
-            (Some(path), shown) => (Tls::trusting_file(path), shown),
+            (Some("system"), client_certificate) => (Tls::trusting_host(), client_certificate),
+            (Some(path), client_certificate) => (Tls::trusting_file(path), client_certificate),
         };
         let wrong = |error: ClientError| url.wrong(error.to_string());
         let tls = match tls {

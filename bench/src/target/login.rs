@@ -45,10 +45,10 @@ impl Login {
             request: format!("the login of {}", self.user),
             message: error.to_string(),
         };
-        let begun = AwaitsChallenge::new(MECHANISM, &self.user, self.password.as_bytes(), nonce()?);
-        let challenge = ask(begun.message().into_bytes())?;
-        let (begun, proof) = begun.handle_challenge(&challenge).map_err(refused)?;
-        begun.handle_outcome(&ask(proof.into_bytes())?).map_err(refused)
+        let state = AwaitsChallenge::new(MECHANISM, &self.user, self.password.as_bytes(), nonce()?);
+        let challenge = ask(state.message().into_bytes())?;
+        let (state, proof) = state.handle_challenge(&challenge).map_err(refused)?;
+        state.handle_outcome(&ask(proof.into_bytes())?).map_err(refused)
     }
 }
 

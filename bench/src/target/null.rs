@@ -123,13 +123,13 @@ fn serve(mut socket: TcpStream, readers: &Readers) {
             Err(_) => return,
         }
         let mut taken = 0;
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         while let Some((head, message)) = split_message(&received[taken..filled]) {
             pass_on(readers, head.partition, message);
-            answers.extend_from_slice(&head.request.to_le_bytes());
+            responses.extend_from_slice(&head.request.to_le_bytes());
             taken += message.len();
         }
-        if socket.write_all(&answers).is_err() {
+        if socket.write_all(&responses).is_err() {
             return;
         }
         received.copy_within(taken..filled, 0);
@@ -209,10 +209,10 @@ impl Consumer for NullConsumer {
         let mut rest = &message[HEAD_BYTES..];
         while let Some((length, values)) = rest.split_first_chunk::<LENGTH_BYTES>() {
             let split = values.split_at_checked(u32::from_le_bytes(*length) as usize);
-            let (value, behind) =
+            let (value, remaining) =
                 split.ok_or_else(|| ProtocolError::new("a record longer than its message"))?;
             take(head.partition, value);
-            rest = behind;
+            rest = remaining;
         }
         Ok(message.len())
     }

@@ -59,8 +59,8 @@ impl Records {
 
     /// Appends all records to a batch, with their headers.
     pub fn append_to(&self, batch: &mut BatchBuilder) {
-        for (place, Record { timestamp, key, value }) in self.iter().enumerate() {
-            let header = self.parents.get(place).map(|parent| (TRACEPARENT.as_bytes(), Some(&parent[..])));
+        for (index, Record { timestamp, key, value }) in self.iter().enumerate() {
+            let header = self.parents.get(index).map(|parent| (TRACEPARENT.as_bytes(), Some(&parent[..])));
             batch.append(timestamp, key, Some(value), header.as_slice());
         }
     }

@@ -67,8 +67,8 @@ impl TargetUrl {
     /// # Errors
     /// [`TargetError::Url`] when the value is not a `T`.
     pub fn take<T: FromStr<Err: fmt::Display>>(&mut self, key: &str) -> Result<Option<T>, TargetError> {
-        let Some(place) = self.parameters.iter().position(|(name, _)| name == key) else { return Ok(None) };
-        let (_, value) = self.parameters.remove(place);
+        let Some(index) = self.parameters.iter().position(|(name, _)| name == key) else { return Ok(None) };
+        let (_, value) = self.parameters.remove(index);
         match value.parse() {
             Ok(value) => Ok(Some(value)),
             Err(error) => Err(self.wrong(format!("{key}={value}: {error}"))),

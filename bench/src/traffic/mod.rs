@@ -236,7 +236,7 @@ impl Traffic {
     fn draw(&mut self, producer: usize, due: u64) -> usize {
         let (key, value_bytes) = self.writer.draw(producer);
         let Producer { streams: (first, end), turn, .. } = self.producers[producer];
-        let place = match key {
+        let stream_offset = match key {
             Some(key) => {
                 let topic = (self.drawn % u64::from(self.topics)) as usize;
                 topic * self.partitions as usize + self.writer.partition_of(key, self.partitions)
@@ -245,8 +245,8 @@ impl Traffic {
         };
         self.drawn += 1;
         self.gathered += 1;
-        self.streams[first + place].gathered.push_back(Draft { due, key, value_bytes });
-        first + place
+        self.streams[first + stream_offset].gathered.push_back(Draft { due, key, value_bytes });
+        first + stream_offset
     }
 
     /// Marks a stream's records as ready to send, or starts their linger time.

@@ -84,10 +84,10 @@ impl Writer {
         // A value too short for a stamp gets a truncated one; such records are never read.
         let head = &stamp.to_bytes()[..value_bytes.min(STAMP_BYTES)];
         // A prime step spreads the offsets over the whole filler.
-        let place = (self.next_sequence as usize).wrapping_mul(4_099) % FILLER_BYTES;
-        let body = &self.filler[place..place + value_bytes - head.len()];
-        let mut room = KeyRoom::default();
-        let key = draft.key.map(|key| self.kind_of_keys.spell(key, &mut room));
+        let start_offset = (self.next_sequence as usize).wrapping_mul(4_099) % FILLER_BYTES;
+        let body = &self.filler[start_offset..start_offset + value_bytes - head.len()];
+        let mut key_buffer = KeyRoom::default();
+        let key = draft.key.map(|key| self.kind_of_keys.spell(key, &mut key_buffer));
         self.records.push(self.time, key, head, body);
         if let Some(percent) = self.sampled_percent {
             let span = self.random.next_u64().max(1);

@@ -46,7 +46,7 @@ pub(crate) enum BlockError {
 pub(crate) fn parse(text: &str) -> Result<Vec<Block>, Vec<BlockError>> {
     let mut blocks = Vec::new();
     let mut errors = Vec::new();
-    let mut lines = text.lines().enumerate().map(|(place, line)| (place + 1, line));
+    let mut lines = text.lines().enumerate().map(|(index, line)| (index + 1, line));
     while let Some((opened, line)) = lines.next() {
         let Some(fence) = Fence::opened_by(line) else { continue };
         let mut body = Vec::new();

@@ -138,16 +138,16 @@ fn unreadable(complaints: Vec<String>) -> Ended {
 /// Reports one line per block and one check per command. Commands before the failed one passed; those after it were skipped.
 fn judge(page: &str, blocks: &[Block], reached: Reached) -> Ended {
     let mut ended = Ended::default();
-    let mut place = 0;
+    let mut index = 0;
     for block in blocks {
         let mut tally = Tally::default();
         for command in &block.commands {
-            let verdict = reached.tally_of(place);
+            let verdict = reached.tally_of(index);
             if verdict == Tally::FAILED {
                 ended.complaints.push(format!("{page}:{}: failed: {}", command.line, command.text));
             }
             tally += verdict;
-            place += 1;
+            index += 1;
         }
         ended.remarks.push(format!(
             "{page}:{}: {} of {} commands passed",

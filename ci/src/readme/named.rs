@@ -55,8 +55,8 @@ fn check_text(workspace: &Workspace, page: &str, text: &str) -> io::Result<Ended
 fn commands(text: &str) -> Vec<(usize, String)> {
     let mut found = Vec::new();
     let mut line = 1;
-    for (place, part) in blocks::prose(text).split('`').enumerate() {
-        if place % 2 == 1 {
+    for (index, part) in blocks::prose(text).split('`').enumerate() {
+        if index % 2 == 1 {
             found.push((line, part.to_owned()));
         }
         line += part.matches('\n').count();
@@ -90,16 +90,16 @@ fn refusal(workspace: &Workspace, words: &[&str]) -> io::Result<Option<String>> 
         words => (workspace.built().join("ringmain"), words),
     };
     let subcommand = words.iter().take_while(|word| !word.starts_with('-'));
-    let mut question = Command::new(&program);
-    question.args(subcommand).arg("-h").current_dir(&workspace.root).env("CARGO_TERM_COLOR", "never");
-    let answer = question.output().map_err(|error| {
+    let mut help_command = Command::new(&program);
+    help_command.args(subcommand).arg("-h").current_dir(&workspace.root).env("CARGO_TERM_COLOR", "never");
+    let help_output = help_command.output().map_err(|error| {
         io::Error::new(error.kind(), format!("{} did not start: {error}", program.display()))
     })?;
-    if !answer.status.success() {
-        let said = String::from_utf8_lossy(&answer.stderr);
-        return Ok(Some(said.lines().next().unwrap_or("there is no such command").to_owned()));
+    if !help_output.status.success() {
+        let error_text = String::from_utf8_lossy(&help_output.stderr);
+        return Ok(Some(error_text.lines().next().unwrap_or("there is no such command").to_owned()));
     }
-    let help = String::from_utf8_lossy(&answer.stdout);
+    let help = String::from_utf8_lossy(&help_output.stdout);
     let known: BTreeSet<&str> =
         help.split(|letter: char| !letter.is_alphanumeric() && letter != '-').collect();
     let unknown: Vec<&str> = flags(words).filter(|flag| !known.contains(flag)).collect();

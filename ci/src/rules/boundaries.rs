@@ -78,13 +78,13 @@ fn product<'text>(path: &str, text: &'text str) -> impl Iterator<Item = (usize, 
     let is_test =
         path.split('/').any(|part| part == "tests" || part.ends_with("tests.rs") || part == "model.rs");
     let lines = text.lines().take_while(move |line| !is_test && !line.starts_with("mod tests {"));
-    lines.enumerate().map(|(place, line)| (place + 1, line.split("//").next().unwrap_or_default()))
+    lines.enumerate().map(|(index, line)| (index + 1, line.split("//").next().unwrap_or_default()))
 }
 
 /// Returns whether `word` occurs in `code` at the start of a name.
 fn names(code: &str, word: &str) -> bool {
-    code.match_indices(word).any(|(place, _)| {
-        !code[..place].ends_with(|before: char| before.is_alphanumeric() || before == '_' || before == '"')
+    code.match_indices(word).any(|(index, _)| {
+        !code[..index].ends_with(|before: char| before.is_alphanumeric() || before == '_' || before == '"')
     })
 }
 

@@ -45,11 +45,11 @@ fn find(tree: &Tree) -> Vec<Finding> {
 fn dead_links(tree: &Tree, path: &str, text: &str) -> Vec<Finding> {
     let folder = path.rsplit_once('/').map_or("", |(folder, _)| folder);
     let mut findings = Vec::new();
-    for (place, line) in text.lines().enumerate() {
+    for (index, line) in text.lines().enumerate() {
         for target in line.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next()) {
             let is_known = [".md", ".rs", ".toml"].iter().any(|end| target.ends_with(end));
             if is_known && !target.contains("://") && !tree.has(&resolved(folder, target)) {
-                findings.push(Finding::new(path, place + 1, format!("{target} is not there")));
+                findings.push(Finding::new(path, index + 1, format!("{target} is not there")));
             }
         }
     }
@@ -79,8 +79,8 @@ fn is_test_command(line: &str) -> bool {
 /// Whether `map` has `folder/` at the beginning of a word: `wal/` is not named by `a/wal/`.
 fn names_folder(map: &str, folder: &str) -> bool {
     let name = format!("{folder}/");
-    map.match_indices(&name).any(|(place, _)| {
-        !map[..place].ends_with(|before: char| before.is_alphanumeric() || "/-_.".contains(before))
+    map.match_indices(&name).any(|(index, _)| {
+        !map[..index].ends_with(|before: char| before.is_alphanumeric() || "/-_.".contains(before))
     })
 }
 

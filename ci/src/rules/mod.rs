@@ -65,9 +65,9 @@ pub(crate) fn check_tree(root: &Path) -> io::Result<Ended> {
         }
         ended.tally += Tally::FAILED;
         ended.complaints.push(rule.text.to_owned());
-        let places =
+        let violations =
             findings.into_iter().map(|Finding { path, line, what }| format!("  {path}:{line}: {what}"));
-        ended.complaints.extend(places);
+        ended.complaints.extend(violations);
     }
     Ok(ended)
 }

@@ -186,8 +186,8 @@ impl Committer {
     ///
     /// # Errors
     /// Fails in the same cases as the async method.
-    pub fn commit_upto(&self, places: &[(&str, PartitionIndex, Offset)]) -> Result<(), ClientError> {
-        self.carrier.wait(self.committer.commit_upto(places))
+    pub fn commit_upto(&self, offsets: &[(&str, PartitionIndex, Offset)]) -> Result<(), ClientError> {
+        self.carrier.wait(self.committer.commit_upto(offsets))
     }
 }
 

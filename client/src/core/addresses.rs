@@ -116,11 +116,11 @@ impl Addresses {
         let given = self.given.iter().map(|address| (failed(address), address));
         let others = self.others.iter();
         let (reached, rest): (Vec<_>, Vec<_>) = others.partition(|&(node, _)| self.reached.contains(node));
-        let learnt = reached.into_iter().chain(rest).filter_map(|(node, shards)| {
+        let discovered = reached.into_iter().chain(rest).filter_map(|(node, shards)| {
             let (address, lost) = (shards.first()?, self.lost.get(node).copied().unwrap_or(0));
             Some((lost.max(failed(address)), address))
         });
-        given.chain(learnt).min_by_key(|&(at, _)| at).expect("one was given").1
+        given.chain(discovered).min_by_key(|&(at, _)| at).expect("one was given").1
     }
 
     /// Returns the endpoint of another node's shard, if known.
@@ -177,8 +177,8 @@ impl Addresses {
 }
 
 /// Returns the endpoints of a node's shards, or `None` if it advertises none.
-fn endpoints(told: NodeEndpoints) -> Option<(NodeId, Vec<Endpoint>)> {
-    let NodeEndpoints { node, host, ports } = told;
+fn endpoints(advertised: NodeEndpoints) -> Option<(NodeId, Vec<Endpoint>)> {
+    let NodeEndpoints { node, host, ports } = advertised;
     let endpoints = ports.into_iter().map(|port| Endpoint { host: host.clone(), port });
     Some((node, endpoints.collect::<Vec<_>>())).filter(|(_, endpoints)| !endpoints.is_empty())
 }

@@ -351,8 +351,8 @@ impl LoggingIn {
         if header.error != 0 {
             return Err(refusal(header, body));
         }
-        let asked = if matches!(self.step, LoginStep::Vouched) { Api::Vouch } else { Api::Login };
-        if header.api != asked.number() {
+        let expected_api = if matches!(self.step, LoginStep::Vouched) { Api::Vouch } else { Api::Login };
+        if header.api != expected_api.number() {
             return Err(ClientError::Protocol { violation: "an unexpected response during authentication" });
         }
         Ok(())

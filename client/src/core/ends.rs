@@ -150,11 +150,11 @@ impl EndsRequests {
 }
 
 fn decode(body: &[u8], partitions: usize) -> Result<Ends, ClientError> {
-    let answer: ListOffsetsResponse = frame::decode(body)?;
-    if answer.parts.len() != 2 * partitions {
+    let response: ListOffsetsResponse = frame::decode(body)?;
+    if response.parts.len() != 2 * partitions {
         return Err(ClientError::Protocol { violation: "offsets of other partitions than asked for" });
     }
-    let ends = answer.parts.chunks_exact(2).map(|ends| match ends.iter().find(|found| found.error != 0) {
+    let ends = response.parts.chunks_exact(2).map(|ends| match ends.iter().find(|found| found.error != 0) {
         None => {
             Ok(PartitionEnds { start: ends[0].offset, end: ends[1].offset, stored_end: ends[1].stored_end() })
         }
@@ -174,8 +174,8 @@ mod tests {
     }
 
     fn decoded(parts: Vec<ListedOffset>, partitions: usize) -> Result<Ends, ClientError> {
-        let answer = ListOffsetsResponse { parts };
-        let frame = frame::encode(Api::ListOffsets.number(), true, 0, 0, &answer, 0);
+        let response = ListOffsetsResponse { parts };
+        let frame = frame::encode(Api::ListOffsets.number(), true, 0, 0, &response, 0);
         decode(&frame[frame::HEADER_BYTES..], partitions)
     }
 

@@ -64,7 +64,7 @@ impl Latencies {
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {
         Self {
-            counts: core::array::from_fn(|place| self.counts[place].saturating_sub(earlier.counts[place])),
+            counts: core::array::from_fn(|index| self.counts[index].saturating_sub(earlier.counts[index])),
             sum: self.sum.saturating_sub(earlier.sum),
         }
     }

@@ -213,8 +213,8 @@ impl Links {
         if matches!(link.state, LinkState::Down { .. }) {
             return None;
         }
-        let patience = if lane.way() == Way::Home { 1 } else { DIRECT_PATIENCE };
-        let retry_at = now + jitter.delay(link.attempts) * patience;
+        let factor = if lane.way() == Way::Home { 1 } else { DIRECT_PATIENCE };
+        let retry_at = now + jitter.delay(link.attempts) * factor;
         link.attempts += 1;
         self.take_down(lane, retry_at)
     }
@@ -293,12 +293,12 @@ impl Links {
         self.links.iter().filter(|(_, link)| overdue(link)).map(|(&lane, _)| lane).collect()
     }
 
-    /// Returns the next bytes for a socket with no write in progress. They should be written by `left_by`.
-    pub(super) fn poll_transmit(&mut self, left_by: Duration) -> Option<(ConnectionId, Vec<Bytes>)> {
+    /// Returns the next bytes for a socket with no write in progress. They should be written by `write_deadline`.
+    pub(super) fn poll_transmit(&mut self, write_deadline: Duration) -> Option<(ConnectionId, Vec<Bytes>)> {
         for link in self.links.values_mut() {
             if let LinkState::Up { connection, wire, sending, .. } = &mut link.state
                 && !*sending
-                && let Some(segments) = wire.poll_transmit(left_by)
+                && let Some(segments) = wire.poll_transmit(write_deadline)
             {
                 *sending = true;
                 return Some((*connection, segments));
@@ -318,9 +318,9 @@ impl Links {
             LinkState::Down { retry_at } => Some(retry_at),
             _ => None,
         });
-        let answers = self.links.values().filter_map(|link| link.state.deadline());
+        let responses = self.links.values().filter_map(|link| link.state.deadline());
         let idle = self.links.iter().filter_map(|(&lane, link)| link.idle_at(lane, idle_timeout));
-        retries.chain(answers).chain(idle).filter(|&at| at > now).min()
+        retries.chain(responses).chain(idle).filter(|&at| at > now).min()
     }
 
     fn take_down(&mut self, lane: Lane, retry_at: Duration) -> Option<Failure> {

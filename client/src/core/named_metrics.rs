@@ -20,8 +20,8 @@ impl ClientMetrics {
         let share = |sum: f64, of: f64| if of > 0.0 { sum / of } else { 0.0 };
         let grown = |count: Count| count(self).saturating_sub(count(earlier)) as f64;
         let rate = |count: Count| share(grown(count), elapsed.as_secs_f64());
-        let latency = |time: fn(&Self) -> Duration, answers: Count| {
-            share(time(self).saturating_sub(time(earlier)).as_secs_f64() * 1e3, grown(answers))
+        let latency = |time: fn(&Self) -> Duration, responses: Count| {
+            share(time(self).saturating_sub(time(earlier)).as_secs_f64() * 1e3, grown(responses))
         };
         vec![
             ("record-send-rate", rate(|it| it.records_delivered)),

@@ -109,8 +109,8 @@ impl Leaders {
 }
 
 /// Returns whether the leaders that a node reports suggest that it is isolated: some partition has no leader, and no other node leads any.
-pub(super) fn names_no_leaders(home: NodeId, told: &[TopicLeaders]) -> bool {
-    let mut leaders = told.iter().flat_map(|topic| &topic.partitions);
+pub(super) fn names_no_leaders(home: NodeId, reported: &[TopicLeaders]) -> bool {
+    let mut leaders = reported.iter().flat_map(|topic| &topic.partitions);
     // A partition whose only replica is on another node has no known epoch: its leader is assumed, not observed.
     let is_heard = |leader: &PartitionLeader| {
         leader.node != NO_NODE && leader.node != home && leader.epoch >= LeaderEpoch(0)

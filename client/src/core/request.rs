@@ -387,10 +387,10 @@ fn decode(request: &Request, body: &[u8]) -> Result<Result<Answer, ClientError>,
             };
             if found.error != 0 {
                 let code = ErrorCode::from_number(found.error);
-                let words = code.map_or_else(|| "unknown error".to_owned(), words_of);
+                let description = code.map_or_else(|| "unknown error".to_owned(), words_of);
                 return Ok(Err(ClientError::refused(
                     found.error,
-                    format!("offsets of {topic}/{partition}: {words}"),
+                    format!("offsets of {topic}/{partition}: {description}"),
                 )));
             }
             Answer::Offset(found)

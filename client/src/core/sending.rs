@@ -71,8 +71,8 @@ impl ClientCore {
             self.remove_link(lane);
         }
         self.dial(now);
-        let left_by = now.saturating_add(self.config.request_timeout);
-        while let Some((connection, segments)) = self.links.poll_transmit(left_by) {
+        let write_deadline = now.saturating_add(self.config.request_timeout);
+        while let Some((connection, segments)) = self.links.poll_transmit(write_deadline) {
             self.effects.push_back(Effect::Send { connection, segments });
         }
     }

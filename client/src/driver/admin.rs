@@ -150,7 +150,7 @@ impl Client {
                 owned.entry(partition.shard).or_default().push(id);
             }
         }
-        let mut questions = Vec::new();
+        let mut requests = Vec::new();
         for (&shard, partitions) in &owned {
             for partitions in partitions.chunks(ENDS_PARTITIONS_MAX) {
                 let (sender, receiver) = oneshot::channel();
@@ -163,11 +163,11 @@ impl Client {
                     state.ends.insert(id, sender);
                     Ok(id)
                 })?;
-                questions.push((partitions, receiver, Forget { shared: self.shared(), id }));
+                requests.push((partitions, receiver, Forget { shared: self.shared(), id }));
             }
         }
         let mut found = BTreeMap::new();
-        for (partitions, receiver, _forget) in questions {
+        for (partitions, receiver, _forget) in requests {
             let ends = receiver.await.unwrap_or(Err(ClientError::Closed))?;
             let known = partitions.iter().zip(ends).filter_map(|(&id, ends)| Some((id, ends.ok()?)));
             found.extend(known);
@@ -184,8 +184,8 @@ impl Client {
     }
 }
 
-fn topic_of(answer: Answer) -> Result<TopicDescription, ClientError> {
-    match answer {
+fn topic_of(response: Answer) -> Result<TopicDescription, ClientError> {
+    match response {
         Answer::Topic(topic) => Ok(topic),
         other => unreachable!("the core has matched {other:?} to its request"),
     }

@@ -61,8 +61,8 @@ pub(super) async fn carry(shared: Arc<Shared>) {
                 carry_out(&shared, &mut lines, effect);
             }
             state.hand_out();
-            if let Some(told) = shared.turned_away.as_ref().filter(|_| state.core.is_turned_away()) {
-                told.send_if_modified(|is_told| !core::mem::replace(is_told, true));
+            if let Some(rejected) = shared.turned_away.as_ref().filter(|_| state.core.is_turned_away()) {
+                rejected.send_if_modified(|is_told| !core::mem::replace(is_told, true));
             }
             (state.core.deadline(now), state.core.take_producer_room())
         };

@@ -29,8 +29,8 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn drivers(&self) -> Result<Vec<NodeDriver>, ClientError> {
-        let answer: DriversResponse = self.inquire(Inquiry::Drivers).await?;
-        Ok(answer.nodes)
+        let response: DriversResponse = self.inquire(Inquiry::Drivers).await?;
+        Ok(response.nodes)
     }
 
     /// Returns the leader and replica status of each partition of a topic.
@@ -47,8 +47,8 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn known_topics(&self) -> Result<Vec<TopicMetadata>, ClientError> {
-        let answer: LeadersResponse = self.inquire(Inquiry::Topics).await?;
-        Ok(answer.topics)
+        let response: LeadersResponse = self.inquire(Inquiry::Topics).await?;
+        Ok(response.topics)
     }
 
     /// Returns the client addresses of the cluster's other nodes, as far as the responding node knows them.
@@ -56,10 +56,10 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn other_nodes(&self) -> Result<Vec<(NodeId, Endpoint)>, ClientError> {
-        let answer: LeadersResponse = self.inquire(Inquiry::Topics).await?;
+        let response: LeadersResponse = self.inquire(Inquiry::Topics).await?;
         let first_shard =
             |NodeEndpoints { node, host, ports }| Some((node, Endpoint { host, port: *ports.first()? }));
-        Ok(answer.nodes.into_iter().filter_map(first_shard).collect())
+        Ok(response.nodes.into_iter().filter_map(first_shard).collect())
     }
 
     /// Returns the disk usage of each topic on the responding node, in bytes.
@@ -67,8 +67,8 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn topic_sizes(&self) -> Result<Vec<TopicSize>, ClientError> {
-        let answer: TopicSizesResponse = self.inquire(Inquiry::TopicSizes).await?;
-        Ok(answer.topics)
+        let response: TopicSizesResponse = self.inquire(Inquiry::TopicSizes).await?;
+        Ok(response.topics)
     }
 
     /// Returns the partitions that cause most of their shard's load, whether the shards keep up, and the keys that cause most of that load.

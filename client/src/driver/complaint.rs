@@ -6,12 +6,12 @@ use tracing::dispatcher::get_default;
 use tracing::subscriber::NoSubscriber;
 
 /// Logs a warning, or writes it to stderr if the program has no `tracing` subscriber.
-pub(super) fn complain(words: &str) {
+pub(super) fn complain(message: &str) {
     if has_log() {
-        tracing::warn!("{words}");
+        tracing::warn!("{message}");
     } else {
         // If stderr fails, there is nowhere left to report to.
-        let _ = writeln!(io::stderr(), "ringmain-client: {words}");
+        let _ = writeln!(io::stderr(), "ringmain-client: {message}");
     }
 }
 

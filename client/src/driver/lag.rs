@@ -46,13 +46,13 @@ impl Client {
 
     async fn lag_of(
         &self,
-        mut places: Vec<(Arc<str>, PartitionIndex, Offset)>,
+        mut offsets: Vec<(Arc<str>, PartitionIndex, Offset)>,
     ) -> Result<Vec<PartitionLag>, ClientError> {
-        if places.is_empty() {
+        if offsets.is_empty() {
             return Ok(Vec::new());
         }
-        places.sort_unstable();
-        let names: BTreeSet<&str> = places.iter().map(|(topic, ..)| &**topic).collect();
+        offsets.sort_unstable();
+        let names: BTreeSet<&str> = offsets.iter().map(|(topic, ..)| &**topic).collect();
         let topics = self.metadata(Some(names.into_iter().map(str::to_owned).collect())).await?;
         let ends = self.ends(&topics).await?;
         let ids: BTreeMap<&str, _> = topics.iter().map(|topic| (topic.name.as_str(), topic.id)).collect();
@@ -60,7 +60,7 @@ impl Client {
             let ends = ids.get(&*topic).and_then(|&id| ends.get(&PartitionId::new(id, partition))).copied();
             PartitionLag { topic, partition, offset, ends }
         };
-        Ok(places.into_iter().map(lag).collect())
+        Ok(offsets.into_iter().map(lag).collect())
     }
 }
 
@@ -73,8 +73,8 @@ impl Consumer {
     /// Returns an error if a request times out.
     pub async fn lag(&self) -> Result<Vec<PartitionLag>, ClientError> {
         let positions = self.client().shared().lock().core.positions(self.key());
-        let places = positions.into_iter().map(|(topic, partition, at)| (topic, partition, at.offset));
-        self.client().lag_of(places.collect()).await
+        let offsets = positions.into_iter().map(|(topic, partition, at)| (topic, partition, at.offset));
+        self.client().lag_of(offsets.collect()).await
     }
 }
 
@@ -85,10 +85,10 @@ impl GroupConsumer {
     /// # Errors
     /// Returns an error if a request times out.
     pub async fn lag(&self) -> Result<Vec<PartitionLag>, ClientError> {
-        let place = |(topic, partition): (Arc<str>, _)| {
+        let offset_of = |(topic, partition): (Arc<str>, _)| {
             let offset = self.position(&topic, partition)?.offset;
             Some((topic, partition, offset))
         };
-        self.client.lag_of(self.assignment().into_iter().filter_map(place).collect()).await
+        self.client.lag_of(self.assignment().into_iter().filter_map(offset_of).collect()).await
     }
 }

@@ -303,15 +303,15 @@ impl Shared {
         self.room.notify_waiters();
     }
 
-    /// Waits until `look` returns a value, calling it again after every change.
-    async fn wait_for<T>(&self, look: impl FnMut(&mut State) -> Option<T>) -> T {
-        self.wait_on(&self.changed, look).await
+    /// Waits until `check` returns a value, calling it again after every change.
+    async fn wait_for<T>(&self, check: impl FnMut(&mut State) -> Option<T>) -> T {
+        self.wait_on(&self.changed, check).await
     }
 
-    /// Like `wait_for`, but calls `look` again whenever `bell` is notified.
-    async fn wait_on<T>(&self, bell: &Notify, mut look: impl FnMut(&mut State) -> Option<T>) -> T {
+    /// Like `wait_for`, but calls `look` again whenever `notify` is notified.
+    async fn wait_on<T>(&self, notify: &Notify, mut look: impl FnMut(&mut State) -> Option<T>) -> T {
         loop {
-            let changed = bell.notified();
+            let changed = notify.notified();
             tokio::pin!(changed);
             // Register before checking, so that a change in between is not missed.
             changed.as_mut().enable();

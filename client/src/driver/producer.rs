@@ -166,14 +166,14 @@ impl Producer {
         shared.command(|state, now| state.core.begin_waiting(now, self.handle.delivery_timeout))?;
         let taken = async {
             loop {
-                let bell = if is_full { &shared.room } else { &shared.changed };
-                let look = |state: &mut State| match self.append(state, topic, record) {
+                let notify = if is_full { &shared.room } else { &shared.changed };
+                let check = |state: &mut State| match self.append(state, topic, record) {
                     Ok(taken) => Some(Ok(then(state, taken))),
                     Err(AppendError::Full) if is_full => None,
                     Err(AppendError::AwaitingMetadata) if !is_full => None,
                     Err(other) => Some(Err(other)),
                 };
-                match shared.wait_on(bell, look).await {
+                match shared.wait_on(notify, check).await {
                     Ok(taken) => return Ok(taken),
                     Err(AppendError::Refused(error)) => return Err(error),
                     Err(AppendError::Full) => is_full = true,

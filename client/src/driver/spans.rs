@@ -87,10 +87,10 @@ impl SendSpan {
         not(feature = "opentelemetry"),
         expect(unused_variables, reason = "only OpenTelemetry tells the kind")
     )]
-    pub(super) fn fail_with(&self, kind: &'static str, words: &str) {
-        self.plain.record("error", display(words));
+    pub(super) fn fail_with(&self, kind: &'static str, message: &str) {
+        self.plain.record("error", display(message));
         #[cfg(feature = "opentelemetry")]
-        self.telemetry.iter().for_each(|span| span.fail(kind, words));
+        self.telemetry.iter().for_each(|span| span.fail(kind, message));
     }
 
     fn store(&self, partition: PartitionIndex, offset: Option<Offset>) {

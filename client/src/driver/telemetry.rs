@@ -105,10 +105,10 @@ impl ProduceSpan {
         }
     }
 
-    pub(super) fn fail(&self, kind: &'static str, words: &str) {
+    pub(super) fn fail(&self, kind: &'static str, message: &str) {
         let span = self.context.span();
         span.set_attribute(KeyValue::new("error.type", kind));
-        span.set_status(Status::error(words.to_owned()));
+        span.set_status(Status::error(message.to_owned()));
     }
 }
 

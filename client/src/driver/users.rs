@@ -25,8 +25,8 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn list_users(&self) -> Result<Vec<UserDescription>, ClientError> {
-        let answer: UsersResponse = self.inquire(Inquiry::Users).await?;
-        Ok(answer.users)
+        let response: UsersResponse = self.inquire(Inquiry::Users).await?;
+        Ok(response.users)
     }
 
     /// Verifies a user's password. Only a node's own gateway may call this.

@@ -76,11 +76,11 @@ impl AwaitsChallenge {
             .filter(|_| (ITERATIONS_MIN..=ITERATIONS_MAX).contains(&iterations))
             .ok_or(ScramError::Iterations(iterations))?;
         let salted = SaltedPassword::derive(self.mechanism, &self.password, &salt, rounds);
-        let answer = format!("c={NO_BINDING_ENCODED},r={nonce}");
-        let login = format!("{},{message},{answer}", self.opening);
+        let response = format!("c={NO_BINDING_ENCODED},r={nonce}");
+        let login = format!("{},{message},{response}", self.opening);
         let proof = mask(self.mechanism, &salted.stored_key(), &login, &salted.client_key());
         let server_key = self.mechanism.signing_key(&salted.server_key());
-        Ok((AwaitsOutcome { server_key, login }, format!("{answer},p={}", encode(&proof))))
+        Ok((AwaitsOutcome { server_key, login }, format!("{response},p={}", encode(&proof))))
     }
 }
 

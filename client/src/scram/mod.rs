@@ -118,8 +118,8 @@ impl SaltedPassword {
         self.sign(b"Server Key")
     }
 
-    fn sign(&self, words: &[u8]) -> Vec<u8> {
-        hmac::sign(&self.mechanism.signing_key(&self.bytes), words).as_ref().to_vec()
+    fn sign(&self, label: &[u8]) -> Vec<u8> {
+        hmac::sign(&self.mechanism.signing_key(&self.bytes), label).as_ref().to_vec()
     }
 }
 

@@ -48,8 +48,8 @@ fn lacks(name: &str, bytes: &[u8], text: &[u8]) -> String {
     format!("{name} has no certificate in the PEM format")
 }
 
-fn has(text: &[u8], words: &str) -> bool {
-    text.windows(words.len()).any(|window| window == words.as_bytes())
+fn has(text: &[u8], needle: &str) -> bool {
+    text.windows(needle.len()).any(|window| window == needle.as_bytes())
 }
 
 /// Returns the lines without the leading and trailing spaces that editors add.
@@ -105,23 +105,23 @@ mod tests {
     fn what_is_no_certificate_or_key_is_told_by_what_it_is() {
         const KEY: &str = "-----BEGIN PRIVATE KEY-----\nAAEC\n-----END PRIVATE KEY-----\n";
         let of_certificates = |bytes: &[u8]| certificates("a", bytes).unwrap_err().to_string();
-        for (bytes, words) in [
+        for (bytes, needle) in [
             (&b""[..], "a has no certificate in the PEM format"),
             (b"\xff\xfe\x00", "a has no certificate in the PEM format"),
             (b"\x30\x82\x01\x02", "a is in the DER format; convert it: openssl x509 "),
             (KEY.as_bytes(), "a has a key and no certificate; "),
             (&CERTIFICATE.as_bytes()[..40], "a certificate in a is damaged: "),
         ] {
-            assert!(of_certificates(bytes).starts_with(words), "{}", of_certificates(bytes));
+            assert!(of_certificates(bytes).starts_with(needle), "{}", of_certificates(bytes));
         }
         let of_key = |text: &str| key("b", text.as_bytes()).map(|_| ()).unwrap_err().to_string();
-        for (text, words) in [
+        for (text, needle) in [
             ("", "b has no key in the PEM format"),
             (CERTIFICATE, "b has a certificate and no key; "),
             (&KEY.replace("PRIVATE", "ENCRYPTED PRIVATE"), "the key in b has a password; "),
             (&KEY[..30], "the key in b is damaged: "),
         ] {
-            assert!(of_key(text).starts_with(words), "{}", of_key(text));
+            assert!(of_key(text).starts_with(needle), "{}", of_key(text));
         }
         assert!(key("b", KEY.as_bytes()).is_ok());
     }

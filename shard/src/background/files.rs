@@ -51,7 +51,7 @@ impl OneFile {
             FileOperation::Read { position, length, .. } => {
                 let file = self.file();
                 let read = waiting.call(move || {
-                    read_whole(length as usize, |behind, buffer| file.read_at(buffer, position + behind))
+                    read_whole(length as usize, |offset, buffer| file.read_at(buffer, position + offset))
                 });
                 let read = read.await.map_err(|error| reason(&error, opening_error))?;
                 Ok(FileOutcome::Read(read))

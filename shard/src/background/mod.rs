@@ -212,9 +212,9 @@ impl Background {
         Ok(())
     }
 
-    fn start(&self, results_room: usize) -> io::Result<Thread> {
+    fn start(&self, results_capacity: usize) -> io::Result<Thread> {
         let (requests, requested) = RingBuffer::new(QUEUE_ROOM);
-        let (results, ended) = RingBuffer::new(results_room);
+        let (results, ended) = RingBuffer::new(results_capacity);
         let (compactions, to_compact) = RingBuffer::new(1);
         let (compacted_there, compacted) = RingBuffer::new(COMPACTED_ROOM);
         let orders = Arc::new(Orders::default());

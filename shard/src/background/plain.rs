@@ -29,19 +29,19 @@ impl Executor for Plain {
 
     fn run(&self, main: impl Future<Output = ()>) {
         let mut main = pin!(main);
-        let mut main_goes_on = Mono::default();
+        let mut main_resumes_at = Mono::default();
         loop {
             let now = monotonic();
-            if main_goes_on <= now {
+            if main_resumes_at <= now {
                 match self.goes_on.poll(main.as_mut()) {
-                    Some(goes_on) => main_goes_on = goes_on,
+                    Some(goes_on) => main_resumes_at = goes_on,
                     None => return,
                 }
             }
             let next = self.turns.get().next(self.tasks.borrow().iter().map(|task| &task.turn), now);
             match next {
-                Ok(place) => self.run_task(place, now),
-                Err(goes_on) => thread::park_timeout(goes_on.min(main_goes_on).since(now)),
+                Ok(index) => self.run_task(index, now),
+                Err(goes_on) => thread::park_timeout(goes_on.min(main_resumes_at).since(now)),
             }
         }
     }
@@ -57,8 +57,8 @@ impl Executor for Plain {
 }
 
 impl Plain {
-    fn run_task(&self, place: usize, began: Mono) {
-        let mut task = self.tasks.borrow_mut().swap_remove(place);
+    fn run_task(&self, index: usize, began: Mono) {
+        let mut task = self.tasks.borrow_mut().swap_remove(index);
         if let Some(goes_on) = self.goes_on.poll(task.future.as_mut()) {
             let mut turns = self.turns.get();
             turns.end(&mut task.turn, monotonic().since(began), goes_on);
@@ -132,7 +132,7 @@ impl Turns {
             goes_on = goes_on.min(turn.goes_on);
             turn.goes_on <= now
         });
-        let next = due.min_by_key(|(_, turn)| turn.used.max(self.used)).map(|(place, _)| place);
+        let next = due.min_by_key(|(_, turn)| turn.used.max(self.used)).map(|(index, _)| index);
         next.ok_or(goes_on)
     }
 
@@ -159,9 +159,9 @@ mod tests {
     fn count(turns: &mut Turns, tasks: &mut [Turn], count: usize) -> Vec<usize> {
         let mut counts = vec![0; tasks.len()];
         for _ in 0..count {
-            let place = turns.next(tasks.iter(), Mono(1)).expect("all of them want to go on");
-            turns.end(&mut tasks[place], TOOK, Mono::default());
-            counts[place] += 1;
+            let index = turns.next(tasks.iter(), Mono(1)).expect("all of them want to go on");
+            turns.end(&mut tasks[index], TOOK, Mono::default());
+            counts[index] += 1;
         }
         counts
     }

@@ -39,11 +39,11 @@ impl KeyTable {
             *latest = offset;
             return true;
         }
-        let has_room = self.latest.len() < self.keys_max;
-        if has_room {
+        let has_capacity = self.latest.len() < self.keys_max;
+        if has_capacity {
             self.latest.insert(digest, offset);
         }
-        has_room
+        has_capacity
     }
 
     /// Returns whether a record after `offset` has this key.

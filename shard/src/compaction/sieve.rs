@@ -119,8 +119,8 @@ impl Sieve {
         };
         // Only trust a horizon set by an earlier pass, because a producer may have set the bit.
         let horizon = header.delete_horizon().filter(|_| header.next_offset() <= self.compacted_upto);
-        let are_deletions_due = !self.has_unread && horizon.is_some_and(|horizon| horizon <= self.now);
-        let mut keeps_deletion = false;
+        let are_tombstones_due = !self.has_unread && horizon.is_some_and(|horizon| horizon <= self.now);
+        let mut keeps_tombstone = false;
         self.stays.clear();
         for record in &reader {
             let Ok(record) = record else {
@@ -128,18 +128,18 @@ impl Sieve {
                 return Left::Whole;
             };
             let key = record.key.filter(|_| !header.is_control());
-            let is_deletion = header.is_control() || key.is_some() && record.value.is_none();
-            let is_due = is_deletion && are_deletions_due && record.offset < self.deletions_upto;
+            let is_tombstone = header.is_control() || key.is_some() && record.value.is_none();
+            let is_due = is_tombstone && are_tombstones_due && record.offset < self.deletions_upto;
             let is_replaced = || key.is_some_and(|key| self.keys.is_replaced(key, record.offset));
-            let is_judged = record.offset < self.upto;
-            let stays = !(is_judged && (is_due || is_replaced()));
-            keeps_deletion |= stays && is_deletion;
-            if is_judged && is_due {
+            let is_indexed = record.offset < self.upto;
+            let stays = !(is_indexed && (is_due || is_replaced()));
+            keeps_tombstone |= stays && is_tombstone;
+            if is_indexed && is_due {
                 self.forgotten_upto = record.offset.plus(1);
             }
             self.stays.push(stays);
         }
-        let is_first = keeps_deletion && horizon.is_none() && header.next_offset() <= self.upto;
+        let is_first = keeps_tombstone && horizon.is_none() && header.next_offset() <= self.upto;
         let new_horizon = is_first.then_some(self.delete_horizon);
         if !self.stays.contains(&true) {
             return Left::Nothing;

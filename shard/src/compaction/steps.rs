@@ -189,19 +189,20 @@ impl Compaction {
 
     fn handle_piece(&mut self, bytes: &[u8]) -> Step {
         let Self { walk, sieve, output, batch, request, .. } = self;
-        let mut has_room = true;
+        let mut has_capacity = true;
         let progress = match output {
             None => walk.handle_read(bytes, &mut |header, batch| {
-                has_room = has_room && (header.next_offset() <= sieve.upto() || sieve.note(header, batch));
+                has_capacity =
+                    has_capacity && (header.next_offset() <= sieve.upto() || sieve.note(header, batch));
             }),
-            Some(output) => walk.handle_read(bytes, &mut |header, stood| {
+            Some(output) => walk.handle_read(bytes, &mut |header, original| {
                 batch.clear();
                 if request.only_aborted {
                     let emptied = request.aborted.has(header).then(|| emptied(header));
-                    return output.push(emptied.as_ref().map_or(stood, |emptied| emptied));
+                    return output.push(emptied.as_ref().map_or(original, |emptied| emptied));
                 }
-                match sieve.sift(header, stood, batch) {
-                    Left::Whole => output.push(stood),
+                match sieve.sift(header, original, batch) {
+                    Left::Whole => output.push(original),
                     Left::Part => output.push(batch),
                     Left::Nothing if is_remembered(header, &request.remembered) => {
                         output.push(&emptied(header));
@@ -216,7 +217,7 @@ impl Compaction {
                 self.end(Err(Obstacle::Damaged { path, position, reason }))
             }
             // The key table is full, so reading further is pointless.
-            _ if !has_room => Step::CloseSource,
+            _ if !has_capacity => Step::CloseSource,
             Progress::More if self.output.as_ref().is_some_and(Output::is_due) => {
                 Step::Write { is_last: false }
             }
@@ -246,8 +247,8 @@ impl Compaction {
 
     /// Starts recording the keys of the next uncompacted source from `place` on, or starts writing if there is none.
     fn note_from(&mut self, (mut group, mut source): (usize, usize)) -> Step {
-        while let Some(in_hand) = self.request.groups.get(group) {
-            match in_hand.sources.get(source) {
+        while let Some(current_group) = self.request.groups.get(group) {
+            match current_group.sources.get(source) {
                 Some(extent) if extent.end > self.request.compacted_upto => {
                     self.read((group, source));
                     return Step::OpenSource;

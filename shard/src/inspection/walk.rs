@@ -124,11 +124,11 @@ impl Walk {
         let is_cut_short = read.len() < wanted;
         self.unproved.extend_from_slice(read.get(before..wanted.min(read.len())).unwrap_or_default());
         let unproved = core::mem::take(&mut self.unproved);
-        let (proved_bytes, progress) = self.prove(&unproved, is_cut_short, visit);
-        self.crc = crc32c::crc32c_append(self.crc, &unproved[..proved_bytes]);
-        self.position += proved_bytes as u64;
+        let (verified_bytes, progress) = self.prove(&unproved, is_cut_short, visit);
+        self.crc = crc32c::crc32c_append(self.crc, &unproved[..verified_bytes]);
+        self.position += verified_bytes as u64;
         self.unproved = unproved;
-        self.unproved.drain(..proved_bytes);
+        self.unproved.drain(..verified_bytes);
         progress
     }
 
@@ -155,17 +155,17 @@ impl Walk {
         visit: &mut dyn FnMut(&BatchHeader, &[u8]),
     ) -> (usize, Progress) {
         let mut scan = Scan::new(bytes, self.position, Some(self.expected));
-        let mut proved_bytes = 0;
+        let mut verified_bytes = 0;
         while self.expected < self.extent.end {
             let Some(batch) = scan.next() else {
-                return (proved_bytes, self.scanned(&scan, is_cut_short));
+                return (verified_bytes, self.scanned(&scan, is_cut_short));
             };
             let position = self.position + batch.range.start as u64;
             if batch.header.next_offset() > self.extent.end {
-                return (proved_bytes, misplaced(&batch.header, position));
+                return (verified_bytes, misplaced(&batch.header, position));
             }
             if let Some(reason) = self.epoch_damage(&batch.header) {
-                return (proved_bytes, Progress::Damaged { position, reason });
+                return (verified_bytes, Progress::Damaged { position, reason });
             }
             let whole = &bytes[batch.range.clone()];
             visit(&batch.header, whole);
@@ -173,9 +173,9 @@ impl Walk {
             self.index.append(&header, position);
             self.expected = header.next_offset();
             self.max_timestamp = self.max_timestamp.max(header.max_timestamp);
-            proved_bytes = batch.range.end;
+            verified_bytes = batch.range.end;
         }
-        (proved_bytes, Progress::Whole)
+        (verified_bytes, Progress::Whole)
     }
 
     /// Checks a batch's leader epoch. As for reads, offsets before the first known epoch are not checked.

@@ -28,11 +28,11 @@ impl Knocks {
 
     /// Clears the bits, and calls the closure for each sender that has signalled since the last call.
     pub(super) fn take(&self, mut tell: impl FnMut(usize)) {
-        for (place, Word(word)) in self.0.iter().enumerate() {
+        for (index, Word(word)) in self.0.iter().enumerate() {
             let mut bits =
                 if word.load(Ordering::Relaxed) == 0 { 0 } else { word.swap(0, Ordering::Acquire) };
             while bits != 0 {
-                tell(place * BITS + bits.trailing_zeros() as usize);
+                tell(index * BITS + bits.trailing_zeros() as usize);
                 bits &= bits - 1;
             }
         }

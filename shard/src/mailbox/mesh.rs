@@ -36,9 +36,9 @@ pub fn mesh<M>(shards: usize, capacity: usize) -> Vec<Mailbox<M>> {
         .collect();
     for from in 0..shards {
         for to in (0..shards).filter(|&to| to != from) {
-            let (entrance, exit) = way(capacity);
-            mailboxes[from].outgoing[to] = Some(entrance);
-            mailboxes[to].incoming[from] = Some(exit);
+            let (sender, receiver) = way(capacity);
+            mailboxes[from].outgoing[to] = Some(sender);
+            mailboxes[to].incoming[from] = Some(receiver);
         }
     }
     mailboxes
@@ -83,13 +83,13 @@ impl<M> Mailbox<M> {
     /// # Panics
     /// Panics if `to` is this shard or does not exist.
     pub fn send(&mut self, to: ShardId, mail: M) -> Result<(), SendError<M>> {
-        let place = usize::from(to.get());
-        let entrance = self.outgoing[place].as_mut().expect("a shard sends itself no mail");
-        if entrance.is_abandoned() {
+        let index = usize::from(to.get());
+        let sender = self.outgoing[index].as_mut().expect("a shard sends itself no mail");
+        if sender.is_abandoned() {
             return Err(SendError::Gone(mail));
         }
-        entrance.push(mail).map_err(SendError::Full)?;
-        self.knocks[place].knock(usize::from(self.shard.get()));
+        sender.push(mail).map_err(SendError::Full)?;
+        self.knocks[index].knock(usize::from(self.shard.get()));
         if !self.mailed.contains(&to) {
             self.mailed.push(to);
         }
@@ -133,7 +133,8 @@ impl<M> Mailbox<M> {
 
     /// Returns whether [`receive`](Self::receive) may return a message. Once that has returned `None`, this is `false` until more is sent.
     pub fn has_mail(&self) -> bool {
-        let has_some = |&from: &usize| self.incoming[from].as_ref().is_some_and(|exit| !exit.is_empty());
+        let has_some =
+            |&from: &usize| self.incoming[from].as_ref().is_some_and(|receiver| !receiver.is_empty());
         self.knocks[usize::from(self.shard.get())].is_any() || self.line.iter().any(has_some)
     }
 

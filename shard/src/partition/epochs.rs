@@ -22,7 +22,7 @@ impl EpochTable {
     /// Returns the epoch in which the record at `offset` was appended.
     pub fn at(&self, offset: Offset) -> Option<LeaderEpoch> {
         let after = self.starts.partition_point(|&(_, start)| start <= offset);
-        after.checked_sub(1).map(|place| self.starts[place].0)
+        after.checked_sub(1).map(|index| self.starts[index].0)
     }
 
     /// Returns the rows that cover the offsets from `base` up to, but excluding, `end`.
@@ -65,8 +65,8 @@ impl EpochTable {
         }
         self.starts.retain(|&(of, start)| (of <= epoch) == (start <= offset));
         if self.at(offset) != Some(epoch) {
-            let place = self.starts.partition_point(|&(of, _)| of < epoch);
-            self.starts.insert(place, (epoch, offset));
+            let index = self.starts.partition_point(|&(of, _)| of < epoch);
+            self.starts.insert(index, (epoch, offset));
         }
     }
 

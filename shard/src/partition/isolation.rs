@@ -86,20 +86,20 @@ impl Partition {
 
 /// Returns the batches with markers and aborted batches replaced by empty ones.
 fn blanked(pieces: &[Bytes], aborted: &AbortedSet) -> Vec<Bytes> {
-    let mut shown = Vec::with_capacity(pieces.len());
+    let mut visible = Vec::with_capacity(pieces.len());
     for piece in pieces {
-        let (mut kept_from, mut place) = (0, 0);
+        let (mut kept_from, mut position) = (0, 0);
         for (header, batch) in Batches::new(piece).map_while(Result::ok) {
             if header.is_control() || aborted.has(&header) {
-                shown.push(piece.slice(kept_from..place));
+                visible.push(piece.slice(kept_from..position));
                 let blank = blank(header.base_offset, header.next_offset(), header.leader_epoch);
-                shown.push(Bytes::copy_from_slice(&blank));
-                kept_from = place + batch.len();
+                visible.push(Bytes::copy_from_slice(&blank));
+                kept_from = position + batch.len();
             }
-            place += batch.len();
+            position += batch.len();
         }
-        shown.push(piece.slice(kept_from..));
+        visible.push(piece.slice(kept_from..));
     }
-    shown.retain(|piece| !piece.is_empty());
-    shown
+    visible.retain(|piece| !piece.is_empty());
+    visible
 }

@@ -388,10 +388,10 @@ impl Partition {
         self.producers_settled.truncate(cut);
         self.transactions.iter_mut().for_each(|transactions| transactions.truncate(cut));
         self.rebuild_producers();
-        let mut void = self.segments.truncate(cut);
+        let mut obsolete = self.segments.truncate(cut);
         // A cut at the log start may have split a batch, leaving nothing of its segment.
-        void.extend(self.segments.drop_below(self.log_start));
-        void
+        obsolete.extend(self.segments.drop_below(self.log_start));
+        obsolete
     }
 
     /// Returns the log start that applies once all logged entries are durable.

@@ -188,14 +188,14 @@ impl Partition {
     pub(crate) fn cut(&mut self, position: Position, place: LogPlace) -> Vec<SegmentExtent> {
         let mut epochs = self.epochs.clone();
         epochs.cut(position.epoch);
-        let void = self.truncate(position.offset, place);
+        let obsolete = self.truncate(position.offset, place);
         self.epochs = epochs;
         if let Some(replicated) = &mut self.replication {
             replicated.voters.retain(|&(epoch, _)| epoch <= position.epoch);
             replicated.durable = replicated.durable.min(position);
             replicated.committed_for_certain = replicated.committed_for_certain.min(position.offset);
         }
-        void
+        obsolete
     }
 
     /// Records that the log is durable up to `position`, unless that has been truncated in the meantime.
@@ -248,15 +248,15 @@ impl Partition {
 
     /// Resets the partition to `state`, which is in the log at `place`. Returns the previous partition.
     pub(crate) fn restarted(&mut self, state: PartitionState, place: LogPlace) -> Self {
-        let mut anew = Self::new_replica(self.id);
-        anew.truncations = self.truncations + 1;
-        anew.replayed_state(state, place);
-        anew.follow();
-        anew.note_strays(self.segments.strays().to_vec());
-        if let Some(replicated) = &mut anew.replication {
+        let mut fresh = Self::new_replica(self.id);
+        fresh.truncations = self.truncations + 1;
+        fresh.replayed_state(state, place);
+        fresh.follow();
+        fresh.note_strays(self.segments.strays().to_vec());
+        if let Some(replicated) = &mut fresh.replication {
             replicated.durable = Position::default();
         }
-        core::mem::replace(self, anew)
+        core::mem::replace(self, fresh)
     }
 
     /// Returns the base offset of the batch that contains the log start, if that is in memory.

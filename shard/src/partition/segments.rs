@@ -72,8 +72,8 @@ impl Segments {
 
     /// Returns the segment with the given base offset.
     pub fn based(&self, base: Offset) -> Option<&SegmentExtent> {
-        let place = self.extents.binary_search_by_key(&base, |extent| extent.base).ok()?;
-        self.extents.get(place)
+        let index = self.extents.binary_search_by_key(&base, |extent| extent.base).ok()?;
+        self.extents.get(index)
     }
 
     /// Returns the age of each segment.
@@ -122,13 +122,13 @@ impl Segments {
     /// Replaces `sources` with their compacted segment. Returns `false` and does nothing if the sources have changed or are gone.
     pub(super) fn replace(&mut self, sources: &[SegmentExtent], compacted: SegmentExtent) -> bool {
         let Some(first) = sources.first() else { return false };
-        let Some(place) = self.extents.iter().position(|extent| extent == first) else { return false };
-        let end = place + sources.len();
+        let Some(index) = self.extents.iter().position(|extent| extent == first) else { return false };
+        let end = index + sources.len();
         let is_open = self.is_last_open && end == self.extents.len();
-        if is_open || self.extents.get(place..end) != Some(sources) {
+        if is_open || self.extents.get(index..end) != Some(sources) {
             return false;
         }
-        self.extents.splice(place..end, [compacted]);
+        self.extents.splice(index..end, [compacted]);
         self.doubted.retain(|base| sources.iter().all(|source| source.base != *base));
         true
     }
@@ -147,7 +147,7 @@ impl Segments {
     pub(super) fn truncate(&mut self, cut: Offset) -> Vec<SegmentExtent> {
         self.compacted_upto = self.compacted_upto.min(cut);
         let kept = self.extents.partition_point(|extent| extent.base < cut);
-        let void = self.extents.split_off(kept);
+        let obsolete = self.extents.split_off(kept);
         self.doubted.split_off(&cut);
         if let Some(last) = self.extents.last_mut()
             && last.end > cut
@@ -156,8 +156,8 @@ impl Segments {
             last.end = cut;
             self.is_last_open = false;
         }
-        self.is_last_open &= void.is_empty();
-        void
+        self.is_last_open &= obsolete.is_empty();
+        obsolete
     }
 
     /// Removes and returns the segments whose records are all below `log_start`.

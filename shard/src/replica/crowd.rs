@@ -44,10 +44,10 @@ impl Replicas {
         }
         for id in idle {
             let Voters(voters) = self.voters(id, store);
-            let answering = voters.iter().filter(|voter| {
+            let responsive = voters.iter().filter(|voter| {
                 voter.node == self.node || self.is_heard(voter.node) && !silent.contains(&voter.node)
             });
-            if answering.count() * 2 > voters.len() {
+            if responsive.count() * 2 > voters.len() {
                 store.note_answering(id);
             }
         }

@@ -32,13 +32,13 @@ impl Replicas {
         let (end, known_upto) = (partition.end(), partition.forgotten_upto());
         // A replica without records has no deleted ones, but it may be waiting for a marker, which is removed like a tombstone.
         let has_nothing = end == partition.log_start() && partition.transactions().open().next().is_none();
-        let may_go_on = has_nothing || copy.heard_from.is_some_and(|(_, heard_in)| heard_in == epoch);
-        let hears = end >= forgotten_upto
-            || may_go_on
+        let may_continue = has_nothing || copy.heard_from.is_some_and(|(_, heard_in)| heard_in == epoch);
+        let receives_all = end >= forgotten_upto
+            || may_continue
                 && (forgotten_upto <= known_upto || store.note_forgotten(id, forgotten_upto).is_ok());
-        if hears {
+        if receives_all {
             copy.heard_from = copy.leader().map(|leader| (leader.node, epoch));
         }
-        hears
+        receives_all
     }
 }

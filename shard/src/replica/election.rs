@@ -51,8 +51,8 @@ impl Replicas {
         }
         copy.canvassed += 1;
         // An election without a reachable majority takes no slot.
-        let is_there = |voter: &&ReplicaId| voter.node == me.node || self.is_heard(voter.node);
-        if voters.0.iter().filter(is_there).count() * 2 > voters.0.len() {
+        let is_reachable = |voter: &&ReplicaId| voter.node == me.node || self.is_heard(voter.node);
+        if voters.0.iter().filter(is_reachable).count() * 2 > voters.0.len() {
             self.elections.begin(now, id);
         }
         self.arm_for_retry(now, id);

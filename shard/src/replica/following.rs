@@ -199,8 +199,8 @@ impl Replicas {
         let Body::Append(append) = &message.body else { return false };
         let id = message.partition;
         let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { return false };
-        let parts_at = parting(partition.shape(), append);
-        message.epoch >= copy.epoch && parts_at.is_some_and(|at| at.offset < partition.high_watermark())
+        let diverges_at = parting(partition.shape(), append);
+        message.epoch >= copy.epoch && diverges_at.is_some_and(|at| at.offset < partition.high_watermark())
     }
 
     /// Returns whether applying this message would drop any records, committed or not.

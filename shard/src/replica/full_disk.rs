@@ -105,9 +105,9 @@ impl Replicas {
             return;
         }
         let heard: BTreeSet<NodeId> = self.heard.keys().map(|peer| peer.node).collect();
-        let with_room: BTreeSet<NodeId> =
+        let with_space: BTreeSet<NodeId> =
             heard.into_iter().filter(|node| !self.said_full_within(BARELY_FULL_FOR, now, *node)).collect();
-        if with_room.len() < 2 {
+        if with_space.len() < 2 {
             // A single other replica cannot form a majority without this one.
             return;
         }
@@ -115,7 +115,7 @@ impl Replicas {
         let led = self.copies.iter().filter(|(_, copy)| matches!(copy.role, Role::Leader(_)));
         for id in led.map(|(&id, _)| id).collect::<Vec<PartitionId>>() {
             let mut others = self.successors(id, store);
-            others.retain(|other| with_room.contains(&other.node));
+            others.retain(|other| with_space.contains(&other.node));
             let is_majority = others.len() * 2 > self.voters(id, store).0.len();
             if !is_majority || self.transfers.contains_key(&id) && !is_held_up {
                 continue;

@@ -242,17 +242,17 @@ impl Replicas {
         let wanted = copy.wanted.0.iter().copied();
         let arriving: Vec<ReplicaId> = wanted.filter(|other| copy.is_arriving(*other, &voters.0)).collect();
         let Role::Leader(leading) = &mut copy.role else { return };
-        let (mut is_open, mut begins_anew, mut lagging) = (false, false, Vec::new());
+        let (mut is_open, mut has_unmatched, mut lagging) = (false, false, Vec::new());
         for follower in &mut leading.followers {
-            begins_anew |= follower.matched.is_none();
+            has_unmatched |= follower.matched.is_none();
             let node = follower.id.node;
             let is_heard = self.heard.keys().any(|peer| peer.node == node);
             let is_congested = self.congested.contains(&node);
             // A replica that this epoch removes must not be the only one to know that. It could not stand, and would not vote for a shorter
             // log.
             let is_early = !leading.is_confirmed && !voters.0.contains(&follower.id);
-            let is_there = is_heard && !is_congested && !is_early;
-            let is_sent = is_there && !follower.replaces;
+            let is_reachable = is_heard && !is_congested && !is_early;
+            let is_sent = is_reachable && !follower.replaces;
             follower.was_sent_all &= is_sent;
             if is_sent {
                 follower.call(leading.roll_calls);
@@ -269,7 +269,7 @@ impl Replicas {
             }
             let is_throttled = is_arriving && !self.throttle.is_free(now);
             follower.was_sent_all &= !is_throttled;
-            let may_read = is_there && !is_throttled && follower.has_room_for_pieces();
+            let may_read = is_reachable && !is_throttled && follower.has_room_for_pieces();
             match follower.lags.filter(|_| may_read) {
                 Some(Lag::Segment) if follower.next.offset >= partition.log_start() => {
                     lagging.push((follower.id, follower.round, Some(follower.next)));
@@ -292,7 +292,7 @@ impl Replicas {
         } else {
             self.open.remove(&id);
         }
-        if begins_anew {
+        if has_unmatched {
             // Do this before the follower is sent anything, because its first records may have tombstones further on.
             store.note_held_by_all(id, Offset::ZERO);
         }

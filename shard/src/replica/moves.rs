@@ -91,8 +91,8 @@ impl Copy {
 
     /// Records that this replica was elected. `before` is the previous epoch in its log.
     pub(super) fn note_elected(&mut self, before: LeaderEpoch) {
-        let goes_on = self.reign.as_ref().filter(|reign| *reign.end() == before);
-        self.reign = Some(goes_on.map_or(self.epoch, |reign| *reign.start())..=self.epoch);
+        let continued = self.reign.as_ref().filter(|reign| *reign.end() == before);
+        self.reign = Some(continued.map_or(self.epoch, |reign| *reign.start())..=self.epoch);
     }
 
     /// On the leader: whether a replica is being filled only for a move, so that the partition has its full redundancy without it.

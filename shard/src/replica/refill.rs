@@ -73,7 +73,7 @@ const LACK_AT_MOST: Duration = Duration::from_millis(200);
 impl Copy {
     /// Returns whether another replica recently reported damage, in which case it declines to lead.
     pub(super) fn knows_damaged(&self, now: Mono, other: ReplicaId) -> bool {
-        self.damaged.get(&other).is_some_and(|said| now.since(*said) <= REPAIRED_AFTER)
+        self.damaged.get(&other).is_some_and(|reported_at| now.since(*reported_at) <= REPAIRED_AFTER)
     }
 }
 

@@ -78,8 +78,9 @@ impl Replicas {
         let Role::Leader(leading) = &copy.role else { return Attendance::LeadsNoLonger };
         let voters = &log.voters().unwrap_or(&copy.initial).0;
         let has_answered = |voter: &&ReplicaId| {
-            let is_it = |follower: &Follower| follower.id == **voter && follower.calls.answered >= number;
-            **voter == copy.me || leading.followers.iter().any(is_it)
+            let has_confirmed =
+                |follower: &Follower| follower.id == **voter && follower.calls.answered >= number;
+            **voter == copy.me || leading.followers.iter().any(has_confirmed)
         };
         // Replicas of release 0.2.0 do not respond while their disks are full. Nothing can be committed without them, and consumers must be
         // able to continue.

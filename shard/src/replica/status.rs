@@ -159,10 +159,10 @@ impl Replicas {
     /// What would keep the replicas of another node from catching up; [`WhyBehind::Copying`] if nothing does.
     pub fn why_behind(&self, node: NodeId) -> WhyBehind {
         let says = |at: Mono| self.looked_at < at + SAID_WITHIN;
-        let mut its = self.heard.iter().filter(|(peer, _)| peer.node == node);
+        let mut node_peers = self.heard.iter().filter(|(peer, _)| peer.node == node);
         if !self.is_heard(node) {
             WhyBehind::Gone
-        } else if its.any(|(_, heard)| heard.given_up_at.is_some_and(says)) {
+        } else if node_peers.any(|(_, heard)| heard.given_up_at.is_some_and(says)) {
             WhyBehind::GivenUp
         } else if self.full_disks().contains(&node) {
             WhyBehind::DiskFull

@@ -148,8 +148,8 @@ impl<H: Host, N: Engine> Carrier<H, N> {
             self.host.poll_awaited(self.now, &mut self.effects);
             self.start_effects();
             self.send_wakes();
-            let has_left = self.stopping.is_none() && self.engine.submit_awaited()?;
-            if !has_left || self.deliver_completions() == 0 {
+            let was_submitted = self.stopping.is_none() && self.engine.submit_awaited()?;
+            if !was_submitted || self.deliver_completions() == 0 {
                 break;
             }
         }

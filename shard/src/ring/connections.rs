@@ -131,8 +131,8 @@ impl Connections {
             self.slots.push(Slot { generation: 0, connection: None });
             u32::try_from(self.slots.len() - 1).expect("descriptors are numbered by 31 bits")
         });
-        let place = &mut self.slots[slot as usize];
-        place.connection = Some(Connection {
+        let entry = &mut self.slots[slot as usize];
+        entry.connection = Some(Connection {
             socket,
             party,
             phase: Phase::Open,
@@ -142,7 +142,7 @@ impl Connections {
             unsent: Vec::new(),
             ended: false,
         });
-        Some(ConnectionId { slot, generation: place.generation })
+        Some(ConnectionId { slot, generation: entry.generation })
     }
 
     const fn count(&mut self, party: Party) -> &mut Count {
@@ -154,8 +154,8 @@ impl Connections {
 
     /// Returns the connection `id`, unless it is gone.
     pub(super) fn find(&mut self, id: ConnectionId) -> Option<&mut Connection> {
-        let place = self.slots.get_mut(id.slot as usize)?;
-        if place.generation == id.generation { place.connection.as_mut() } else { None }
+        let entry = self.slots.get_mut(id.slot as usize)?;
+        if entry.generation == id.generation { entry.connection.as_mut() } else { None }
     }
 
     /// Returns the connection `id`.
@@ -229,11 +229,11 @@ impl Connections {
     pub(super) fn poll_closed(&mut self) -> Option<(ConnectionId, Vec<Bytes>)> {
         let id = self.ended.pop_front()?;
         assert!(self.get(id).is_quiet(), "{id:?} is closed with nothing under way");
-        let place = &mut self.slots[id.slot as usize];
-        let connection = place.connection.take().expect("looked up above");
+        let entry = &mut self.slots[id.slot as usize];
+        let connection = entry.connection.take().expect("looked up above");
         // A slot that has exhausted its generations is retired, so that no id is ever reused.
-        if let Some(generation) = place.generation.checked_add(1) {
-            place.generation = generation;
+        if let Some(generation) = entry.generation.checked_add(1) {
+            entry.generation = generation;
             self.free.push(id.slot);
         }
         self.count(connection.party).now -= 1;

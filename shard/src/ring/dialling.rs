@@ -40,8 +40,8 @@ impl<H: Host, N: Engine> Carrier<H, N> {
 
     /// Continues the connection attempts whose names have been resolved.
     pub(super) fn handle_resolved(&mut self) {
-        while let Some(answer) = self.resolver.poll() {
-            for token in self.dials.handle_resolved(&answer.host, &answer.addresses) {
+        while let Some(resolved) = self.resolver.poll() {
+            for token in self.dials.handle_resolved(&resolved.host, &resolved.addresses) {
                 self.dial_on(token);
             }
         }

@@ -44,7 +44,7 @@ fn write_block(path: &Path) -> io::Result<()> {
 fn is_cached_all_the_same(path: &Path) -> bool {
     const BTRFS: i64 = 0x9123_683e;
     let Ok(file) = File::open(path) else { return false };
-    let says_so = statx(&file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN).is_ok_and(|found| {
+    let is_reported = statx(&file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN).is_ok_and(|found| {
         if StatxFlags::from_bits_retain(found.stx_mask).contains(StatxFlags::DIOALIGN) {
             found.stx_dio_offset_align == 0
         } else {
@@ -52,7 +52,7 @@ fn is_cached_all_the_same(path: &Path) -> bool {
         }
     });
     let is_in_place = || ioctl_getflags(&file).is_ok_and(|flags| flags.contains(IFlags::NOCOW));
-    says_so || fstatfs(&file).is_ok_and(|found| found.f_type == BTRFS) && !is_in_place()
+    is_reported || fstatfs(&file).is_ok_and(|found| found.f_type == BTRFS) && !is_in_place()
 }
 
 #[cfg(test)]

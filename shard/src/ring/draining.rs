@@ -18,17 +18,17 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         for id in self.waiting_operations() {
             self.engine.cancel(id);
         }
-        let mut cut = Some(clock::monotonic() + self.linger);
+        let mut send_deadline = Some(clock::monotonic() + self.linger);
         while self.engine.under_way() > 0 {
-            let timeout = cut.map(|time| time.since(clock::monotonic()));
+            let timeout = send_deadline.map(|time| time.since(clock::monotonic()));
             self.engine.submit_and_wait(timeout)?;
             while let Some(completion) = self.engine.completion() {
                 if let Token::Operation(id) = completion.token {
                     self.abandon(id, completion.result);
                 }
             }
-            if cut.is_some_and(|time: Mono| time <= clock::monotonic()) {
-                cut = None;
+            if send_deadline.is_some_and(|time: Mono| time <= clock::monotonic()) {
+                send_deadline = None;
                 self.cut_sends();
             }
         }
@@ -54,8 +54,8 @@ impl<H: Host, N: Engine> Carrier<H, N> {
     fn abandon(&mut self, id: OperationId, result: Result<usize, i32>) {
         match self.engine.finish(id) {
             Operation::Send { connection, socket, mut outgoing } => {
-                let goes_on = result.is_ok_and(|count| count > 0 && !outgoing.advance(count));
-                if goes_on {
+                let continues = result.is_ok_and(|count| count > 0 && !outgoing.advance(count));
+                if continues {
                     self.engine.start(Operation::Send { connection, socket, outgoing });
                 }
             }

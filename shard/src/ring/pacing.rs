@@ -67,7 +67,7 @@ impl<E> Pacing<E> {
 
     /// Removes and returns the entry of `operation` if it was deferred, so that it can be submitted out of order.
     pub(super) fn take(&mut self, operation: OperationId) -> Option<E> {
-        let place = self.held_back.iter().position(|piece| piece.operation == operation)?;
-        self.held_back.remove(place).map(|piece| piece.entry)
+        let index = self.held_back.iter().position(|piece| piece.operation == operation)?;
+        self.held_back.remove(index).map(|piece| piece.entry)
     }
 }

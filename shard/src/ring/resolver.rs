@@ -60,9 +60,9 @@ impl Resolver {
 
     /// Returns the next finished lookup, if any.
     pub(super) fn poll(&mut self) -> Option<Answer> {
-        let answer = self.answers.try_recv().ok()?;
-        self.under_way.remove(&answer.host);
-        Some(answer)
+        let resolved = self.answers.try_recv().ok()?;
+        self.under_way.remove(&resolved.host);
+        Some(resolved)
     }
 }
 
@@ -101,9 +101,13 @@ mod tests {
             resolver.look_up("localhost").expect("threads are left");
             resolver.look_up("localhost").expect("joins the first");
             hear(&doorbell);
-            let answer = resolver.poll().expect("it has rung");
+            let resolved = resolver.poll().expect("it has rung");
             assert!(
-                answer.addresses.expect("a name of every host").iter().all(|found| found.ip().is_loopback())
+                resolved
+                    .addresses
+                    .expect("a name of every host")
+                    .iter()
+                    .all(|found| found.ip().is_loopback())
             );
             assert!(resolver.poll().is_none() && resolver.under_way.is_empty());
         }

@@ -43,11 +43,11 @@ impl<S: Copy> Slots<S> {
             self.slots.push(Slot { generation: 0, operation: None, note });
             u32::try_from(self.slots.len() - 1).expect("operations are bounded far below 2^32")
         });
-        let place = &mut self.slots[slot as usize];
-        place.generation = (place.generation + 1) & GENERATION_MASK;
-        place.note = note;
+        let entry = &mut self.slots[slot as usize];
+        entry.generation = (entry.generation + 1) & GENERATION_MASK;
+        entry.note = note;
         self.under_way += 1;
-        OperationId { slot, generation: place.generation }
+        OperationId { slot, generation: entry.generation }
     }
 
     /// Stores the operation `id` in its reserved slot.
@@ -57,11 +57,11 @@ impl<S: Copy> Slots<S> {
 
     /// Returns the operation `id` and its engine state, unless it has finished or is held elsewhere.
     pub(super) fn find(&mut self, id: OperationId) -> Option<(&mut Operation, &mut S)> {
-        let place = &mut self.slots[id.slot as usize];
-        if place.generation != id.generation {
+        let entry = &mut self.slots[id.slot as usize];
+        if entry.generation != id.generation {
             return None;
         }
-        place.operation.as_mut().map(|operation| (operation, &mut place.note))
+        entry.operation.as_mut().map(|operation| (operation, &mut entry.note))
     }
 
     /// Removes and returns the completed operation `id`.
@@ -69,9 +69,9 @@ impl<S: Copy> Slots<S> {
     /// # Panics
     /// Panics if the operation is not in flight, which means that it completed twice.
     pub(super) fn finish(&mut self, id: OperationId) -> Operation {
-        let place = &mut self.slots[id.slot as usize];
-        assert_eq!(place.generation, id.generation, "an operation completes once");
-        let operation = place.operation.take().expect("an operation completes once");
+        let entry = &mut self.slots[id.slot as usize];
+        assert_eq!(entry.generation, id.generation, "an operation completes once");
+        let operation = entry.operation.take().expect("an operation completes once");
         self.free.push(id.slot);
         self.under_way -= 1;
         operation

@@ -196,8 +196,8 @@ impl Listeners {
             Accepting::UnderWay(_) => false,
             Accepting::PausedUntil(end) => end <= now,
         };
-        let place = self.all.iter().position(ready)?;
-        Some((place, self.all[place].socket.as_raw_fd()))
+        let index = self.all.iter().position(ready)?;
+        Some((index, self.all[index].socket.as_raw_fd()))
     }
 
     pub(super) fn started(&mut self, listener: usize, operation: OperationId) {

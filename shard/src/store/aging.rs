@@ -65,8 +65,8 @@ impl Clock {
 
     /// Returns when a batch arrived. For a batch from a previous run, this is taken from its record timestamps.
     pub(super) fn arrival(self, batch: &TailBatch) -> TimestampMs {
-        let told = Some(batch.max_timestamp).filter(|time| time.get() >= 0);
-        batch.arrived.unwrap_or_else(|| told.map_or(self.began, |time| time.min(self.began)))
+        let record_time = Some(batch.max_timestamp).filter(|time| time.get() >= 0);
+        batch.arrived.unwrap_or_else(|| record_time.map_or(self.began, |time| time.min(self.began)))
     }
 }
 

@@ -73,8 +73,8 @@ impl Store {
                     self.stop(&problem, effects);
                 }
             }
-            (StoreToken::Linking(place), result) => {
-                if let Err(problem) = self.handle_linking_step(now, place, result) {
+            (StoreToken::Linking(index), result) => {
+                if let Err(problem) = self.handle_linking_step(now, index, result) {
                     self.stop(&problem, effects);
                 }
             }

@@ -358,14 +358,14 @@ impl Store {
         }
         let preparation = self.preparation.deadline().filter(|_| !self.spares_room());
         let log = [mark, preparation, self.under_way.deadline(), self.removal.deadline()];
-        let beside = [self.settling.deadline(), self.retention.deadline(), self.upkeep.deadline()];
-        let beside = beside.into_iter().chain([
+        let background = [self.settling.deadline(), self.retention.deadline(), self.upkeep.deadline()];
+        let background = background.into_iter().chain([
             self.compaction.deadline(),
             self.kept_room.deadline(),
             self.sparse.deadline(),
             self.wants_memory_ahead().then(Mono::default),
         ]);
-        log.into_iter().chain(beside.filter(|_| !self.closing)).flatten().min()
+        log.into_iter().chain(background.filter(|_| !self.closing)).flatten().min()
     }
 
     /// Records that the broker last wrote at `time`. A wall clock that is far from it may be wrong.

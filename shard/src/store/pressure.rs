@@ -130,11 +130,11 @@ impl Store {
 
     /// Like `has_room_for_copy`, for a batch that is waiting. Speeds up flushing if it has to free space.
     pub fn makes_room_for_copy(&mut self, id: PartitionId, bytes: usize) -> bool {
-        let has_room = self.has_room_for_copy(id, bytes);
-        if !has_room && !self.lacks_next_file() {
+        let has_capacity = self.has_room_for_copy(id, bytes);
+        if !has_capacity && !self.lacks_next_file() {
             self.hurry_for(id == PartitionId::METADATA, bytes);
         }
-        has_room
+        has_capacity
     }
 
     /// Returns whether a batch of `bytes` may join those that wait for a majority. A single batch always may, and so may metadata.
@@ -146,8 +146,9 @@ impl Store {
     /// thus do not stall the others.
     pub(super) fn may_wait_for_majority(&self, here: &Resident, bytes: usize) -> bool {
         let (bytes_max, kept_bytes) = self.room_for_uncommitted();
-        let answers = self.crowded_since.is_some_and(|since| here.uncommitted.has_answered_since(since));
-        let first_max = if answers { bytes_max } else { bytes_max - kept_bytes / 2 };
+        let is_responsive =
+            self.crowded_since.is_some_and(|since| here.uncommitted.has_answered_since(since));
+        let first_max = if is_responsive { bytes_max } else { bytes_max - kept_bytes / 2 };
         let fits = self.uncommitted_bytes == 0 || self.uncommitted_bytes + bytes <= first_max;
         let others_bytes = self.uncommitted_bytes - here.uncommitted.bytes();
         let share_bytes = (bytes_max - kept_bytes).saturating_sub(others_bytes) / 2;

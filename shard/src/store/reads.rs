@@ -229,7 +229,7 @@ impl Store {
     fn prove_epochs(&mut self, id: PartitionId, base: Offset, bytes: Bytes) -> Result<Bytes, Reason> {
         let Some(partition) = self.partition(id) else { return Ok(bytes) };
         let name = partition.segments().based(base).map_or(base.into(), SegmentExtent::name);
-        let mut proved_bytes = 0;
+        let mut verified_bytes = 0;
         let mut damage = None;
         for (header, batch) in Batches::new(&bytes).map_while(Result::ok) {
             match partition.epochs().at(header.base_offset) {
@@ -237,11 +237,11 @@ impl Store {
                     damage = Some((header.base_offset, header.leader_epoch, led));
                     break;
                 }
-                _ => proved_bytes += batch.len(),
+                _ => verified_bytes += batch.len(),
             }
         }
         match damage {
-            Some((offset, found, led)) if proved_bytes == 0 => {
+            Some((offset, found, led)) if verified_bytes == 0 => {
                 self.damaged.insert(id);
                 let problem = format!(
                     "damaged: the batch at offset {offset} names leader epoch {found}, but epoch {led} led there; \
@@ -249,7 +249,7 @@ impl Store {
                 );
                 Err(self.note_unserved((id, base), segment_file_name(id, name), problem))
             }
-            _ => Ok(bytes.slice(..proved_bytes)),
+            _ => Ok(bytes.slice(..verified_bytes)),
         }
     }
 

@@ -187,22 +187,22 @@ impl Removal {
             // The partition's segments are removed first: whatever delays them also keeps the partition busy.
             Target::Partition(id) => !is_busy(id, None),
         };
-        if let Some(place) = self.steps.iter().position(is_free)
-            && let Some((target, operation)) = self.steps.remove(place)
+        if let Some(index) = self.steps.iter().position(is_free)
+            && let Some((target, operation)) = self.steps.remove(index)
         {
-            let operation = operation.unwrap_or_else(|| self.spell_out(place, target));
+            let operation = operation.unwrap_or_else(|| self.spell_out(index, target));
             self.under_way = Some((target, operation.clone()));
             effects.push(Effect::File { token: StoreToken::Remove.encode(), operation });
         }
     }
 
     /// Expands the removal of a linked segment. Returns the first step and inserts the others at the given index.
-    fn spell_out(&mut self, place: usize, target: Target) -> FileOperation {
+    fn spell_out(&mut self, index: usize, target: Target) -> FileOperation {
         let Target::Segment(id, name) = target else { unreachable!("all other steps are spelt out") };
         let path = segment_file_name(id, name);
         for operation in [FileOperation::Remove { path: path.clone() }, FileOperation::Status { path }] {
             *self.left.entry(target).or_insert(0) += 1;
-            self.steps.insert(place, (target, Some(operation)));
+            self.steps.insert(index, (target, Some(operation)));
         }
         FileOperation::Remove { path: index_file_name(id, name) }
     }
@@ -297,8 +297,8 @@ impl Removal {
     fn push_first(&mut self, operation: FileOperation) {
         *self.left.entry(Target::Log).or_insert(0) += 1;
         // Only the release of the reserve comes earlier.
-        let place = usize::from(self.next().is_some_and(gives_room_up));
-        self.steps.insert(place, (Target::Log, Some(operation)));
+        let index = usize::from(self.next().is_some_and(gives_room_up));
+        self.steps.insert(index, (Target::Log, Some(operation)));
     }
 
     /// Queues a step for the log after the log's other steps, without waiting for linked segments.

@@ -45,7 +45,7 @@ impl StoreToken {
             Self::SyncLog(file) => (6, u64::from(file)),
             Self::KeptRoom => (7, 0),
             Self::Listing => (8, 0),
-            Self::Linking(place) => (9, place),
+            Self::Linking(index) => (9, index),
             Self::Sparse => (10, 0),
         };
         assert!(value < 1 << KIND_SHIFT, "{value} does not fit a token");

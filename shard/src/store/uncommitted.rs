@@ -84,13 +84,13 @@ impl Uncommitted {
 
     /// Makes `ticket` wait for a batch that was appended earlier, possibly by a previous leader.
     pub(super) fn wait_for(&mut self, base_offset: Offset, next_offset: Offset, ticket: Ticket) {
-        let place = self.batches.partition_point(|batch| batch.base_offset < base_offset);
-        match self.batches.get_mut(place) {
+        let index = self.batches.partition_point(|batch| batch.base_offset < base_offset);
+        match self.batches.get_mut(index) {
             Some(batch) if batch.base_offset == base_offset => batch.duplicates.push(ticket),
             _ => {
                 let duplicates = vec![ticket];
                 let batch = Waiting { base_offset, next_offset, bytes: 0, ticket: None, duplicates };
-                self.batches.insert(place, batch);
+                self.batches.insert(index, batch);
             }
         }
     }

@@ -223,8 +223,8 @@ impl Store {
     /// Handles the result of an inspection.
     pub fn handle_inspected(&mut self, now: Now, inspected: Inspected) {
         let Inspected { request, result } = inspected;
-        let place = self.upkeep.under_way.iter().position(|under_way| under_way.request == request);
-        let under_way = self.upkeep.under_way.remove(place.expect("an inspection ends once"));
+        let index = self.upkeep.under_way.iter().position(|under_way| under_way.request == request);
+        let under_way = self.upkeep.under_way.remove(index.expect("an inspection ends once"));
         if request.kind == InspectionKind::Scrub {
             // Pause between segments, so that small ones are paced too.
             self.upkeep.scrub.due = Some(now.mono + Duration::from_millis(10));
@@ -345,13 +345,13 @@ impl Store {
 
     /// Returns the segment that has waited longest for its index file. One that is already being inspected stays queued.
     fn next_unsealed(&mut self) -> Option<(PartitionId, SegmentExtent)> {
-        let mut place = 0;
-        while let Some(&(id, base)) = self.upkeep.unsealed.get(place) {
+        let mut index = 0;
+        while let Some(&(id, base)) = self.upkeep.unsealed.get(index) {
             if self.upkeep.works_on(id, Some(base)) {
-                place += 1;
+                index += 1;
                 continue;
             }
-            self.upkeep.unsealed.remove(place);
+            self.upkeep.unsealed.remove(index);
             self.upkeep.awaited.remove(&(id, base));
             if let Some(extent) = self.sealed_extent((id, base)) {
                 return Some((id, extent));

@@ -107,8 +107,8 @@ impl Channel {
     }
 
     /// Encrypts the data and appends the ciphertext to `out`. The connection must be open.
-    pub(super) fn send(&mut self, said: &[u8], out: &mut Vec<u8>) -> Result<(), Error> {
-        self.speak(Wish::Say(said), out)
+    pub(super) fn send(&mut self, plaintext: &[u8], out: &mut Vec<u8>) -> Result<(), Error> {
+        self.speak(Wish::Say(plaintext), out)
     }
 
     /// Appends a `close_notify` alert to `out`.
@@ -124,16 +124,21 @@ impl Channel {
         }
     }
 
-    fn speak(&mut self, wish: Wish<'_>, out: &mut Vec<u8>) -> Result<(), Error> {
+    fn speak(&mut self, action: Wish<'_>, out: &mut Vec<u8>) -> Result<(), Error> {
         let mut plain = BytesMut::new();
-        self.go_on(wish, &mut plain, out)?;
+        self.go_on(action, &mut plain, out)?;
         assert!(plain.is_empty(), "what had arrived was taken in when it did");
         Ok(())
     }
 
-    fn go_on(&mut self, wish: Wish<'_>, plain: &mut BytesMut, out: &mut Vec<u8>) -> Result<Standing, Error> {
+    fn go_on(
+        &mut self,
+        action: Wish<'_>,
+        plain: &mut BytesMut,
+        out: &mut Vec<u8>,
+    ) -> Result<Standing, Error> {
         loop {
-            let (used, step) = self.side.step(&mut self.received, wish, plain, out);
+            let (used, step) = self.side.step(&mut self.received, action, plain, out);
             self.received.advance(used);
             match step? {
                 Step::GoesOn => {}
@@ -173,20 +178,20 @@ impl Side {
     fn step(
         &mut self,
         received: &mut [u8],
-        wish: Wish<'_>,
+        action: Wish<'_>,
         plain: &mut BytesMut,
         out: &mut Vec<u8>,
     ) -> (usize, Result<Step, Error>) {
         match self {
-            Self::Client(connection) => settle(connection.process_tls_records(received), wish, plain, out),
-            Self::Server(connection) => settle(connection.process_tls_records(received), wish, plain, out),
+            Self::Client(connection) => settle(connection.process_tls_records(received), action, plain, out),
+            Self::Server(connection) => settle(connection.process_tls_records(received), action, plain, out),
         }
     }
 }
 
 fn settle<D>(
     status: UnbufferedStatus<'_, '_, D>,
-    wish: Wish<'_>,
+    action: Wish<'_>,
     plain: &mut BytesMut,
     out: &mut Vec<u8>,
 ) -> (usize, Result<Step, Error>) {
@@ -207,7 +212,7 @@ fn settle<D>(
             Ok(Step::GoesOn)
         }
         ConnectionState::PeerClosed => Ok(Step::PeerClosed),
-        ConnectionState::WriteTraffic(traffic) => speak(traffic, wish, out).map(|()| Step::Waits),
+        ConnectionState::WriteTraffic(traffic) => speak(traffic, action, out).map(|()| Step::Waits),
         ConnectionState::BlockedHandshake | ConnectionState::Closed => Ok(Step::Waits),
         other => Err(Error::General(format!("unexpected TLS state: {other:?}"))),
     });
@@ -215,25 +220,25 @@ fn settle<D>(
 }
 
 fn encode<D>(mut data: EncodeTlsData<'_, D>, out: &mut Vec<u8>) -> Result<(), Error> {
-    append(out, 0, |room| {
-        data.encode(room).map_err(|error| match error {
+    append(out, 0, |space| {
+        data.encode(space).map_err(|error| match error {
             EncodeError::InsufficientSize(size) => Some(size),
             EncodeError::AlreadyEncoded => None,
         })
     })
 }
 
-fn speak<D>(mut traffic: WriteTraffic<'_, D>, wish: Wish<'_>, out: &mut Vec<u8>) -> Result<(), Error> {
+fn speak<D>(mut traffic: WriteTraffic<'_, D>, action: Wish<'_>, out: &mut Vec<u8>) -> Result<(), Error> {
     let size = |error| match error {
         EncryptError::InsufficientSize(size) => Some(size),
         EncryptError::EncryptExhausted => None,
     };
-    match wish {
+    match action {
         Wish::Nothing => Ok(()),
-        Wish::Say(said) => {
-            append(out, ciphertext_bytes(said.len()), |room| traffic.encrypt(said, room).map_err(size))
-        }
-        Wish::End => append(out, 0, |room| traffic.queue_close_notify(room).map_err(size)),
+        Wish::Say(plaintext) => append(out, ciphertext_bytes(plaintext.len()), |space| {
+            traffic.encrypt(plaintext, space).map_err(size)
+        }),
+        Wish::End => append(out, 0, |space| traffic.queue_close_notify(space).map_err(size)),
     }
 }
 

@@ -45,13 +45,13 @@ impl Crowd {
 
     /// Returns a connection to close if a limit is exceeded. Over the count limit it is one that has sent nothing, possibly the newest.
     pub(super) fn surplus(&self) -> Option<ConnectionId> {
-        let those = if self.bytes > BYTES_MAX {
+        let candidates = if self.bytes > BYTES_MAX {
             &self.speaking
         } else if self.silent.len() + self.speaking.len() > COUNT_MAX {
             &self.silent
         } else {
             return None;
         };
-        those.first().map(|&(_, id)| id)
+        candidates.first().map(|&(_, id)| id)
     }
 }

@@ -140,12 +140,12 @@ impl<H: Host> TlsHost<H> {
         self.arrivals.handle_computed();
         self.poll_steps(effects);
         let Some(Entry::Arriving(arriving)) = self.table.get_mut(id) else { return };
-        let shaken: Result<Shaken, rustls::Error> = match result {
+        let output: Result<Shaken, rustls::Error> = match result {
             Ok(outcome) => *outcome.downcast().expect("what the step gives"),
             Err(problem) => return self.give_up(now, id, &Problem::Uncomputed(problem), effects),
         };
-        let Shaken { channel, plain, due, standing } = match shaken {
-            Ok(shaken) => shaken,
+        let Shaken { channel, plain, due, standing } = match output {
+            Ok(output) => output,
             Err(error) => return self.give_up(now, id, &Problem::Broken(error), effects),
         };
         arriving.due.extend_from_slice(&due);
@@ -195,9 +195,9 @@ impl<H: Host> TlsHost<H> {
 
     /// Aborts a handshake and closes its connection.
     fn give_up(&mut self, now: Now, id: ConnectionId, problem: &Problem, effects: &mut Effects<H::Mail>) {
-        let farewell = self.part(now, id, problem);
+        let notice = self.part(now, id, problem);
         if let Some(entry) = self.table.get_mut(id) {
-            *entry = Entry::Over(farewell);
+            *entry = Entry::Over(notice);
             effects.push(Effect::Close { connection: id });
         }
     }
@@ -254,12 +254,12 @@ impl<H: Host> TlsHost<H> {
         effects: &mut Effects<H::Mail>,
     ) {
         if let Some(Entry::Arriving(_)) = self.table.get_mut(id) {
-            let farewell = self.part(now, id, &Problem::Gone);
+            let notice = self.part(now, id, &Problem::Gone);
             self.table.remove(id);
-            return self.tell_farewell(now, id, farewell, effects);
+            return self.tell_farewell(now, id, notice, effects);
         }
-        let farewell = match self.table.remove(id) {
-            Some(Entry::Over(farewell)) => farewell,
+        let notice = match self.table.remove(id) {
+            Some(Entry::Over(notice)) => notice,
             Some(Entry::Open(session)) => {
                 if let End::Asked(cut_at) = session.end {
                     self.due.remove(&(cut_at, id));
@@ -268,17 +268,17 @@ impl<H: Host> TlsHost<H> {
             }
             _ => Farewell::Closed(unsent),
         };
-        self.tell_farewell(now, id, farewell, effects);
+        self.tell_farewell(now, id, notice, effects);
     }
 
     fn tell_farewell(
         &mut self,
         now: Now,
         id: ConnectionId,
-        farewell: Farewell,
+        notice: Farewell,
         effects: &mut Effects<H::Mail>,
     ) {
-        match farewell {
+        match notice {
             Farewell::Silent => {}
             Farewell::Closed(unsent) => self.tell(now, Event::Closed { connection: id, unsent }, effects),
             Farewell::Again(dial, Dial { address, until, .. }) if until > now.mono => {

@@ -306,9 +306,9 @@ impl<H: Host> TlsHost<H> {
             self.due.remove(&(cut_at, id));
         }
         tracing::debug!(?id, %error, "an encrypted connection is closed");
-        let (unsent, words) = session.fail();
+        let (unsent, alert) = session.fail();
         *entry = Entry::Over(Farewell::Closed(unsent));
-        effects.extend(words.map(|words| Effect::Send { connection: id, segments: vec![words] }));
+        effects.extend(alert.map(|alert| Effect::Send { connection: id, segments: vec![alert] }));
         effects.push(Effect::Close { connection: id });
     }
 }

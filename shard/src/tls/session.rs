@@ -114,11 +114,11 @@ impl Session {
 
     /// Ends the session after an error. Returns the host's possibly unsent segments, and the alert for the peer, if any.
     pub(super) fn fail(mut self) -> (Vec<Bytes>, Option<Bytes>) {
-        let mut words = Vec::new();
+        let mut alert = Vec::new();
         if !self.is_sending {
-            self.channel.last_words(&mut words);
+            self.channel.last_words(&mut alert);
         }
-        (self.into_unsent(), (!words.is_empty()).then(|| Bytes::from(words)))
+        (self.into_unsent(), (!alert.is_empty()).then(|| Bytes::from(alert)))
     }
 
     /// Returns the host's segments that may not have been sent.

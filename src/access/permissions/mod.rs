@@ -96,8 +96,8 @@ impl Things {
     ) -> impl Iterator<Item = &'a Rules> + use<'a, 'n> {
         let exact = if is_whole && name != ANY { self.names.get(name) } else { None };
         let prefixes = self.prefixes.range(..=name.len());
-        let beginnings = prefixes.filter_map(|(&length, prefixes)| prefixes.get(name.get(..length)?));
-        exact.into_iter().chain(self.names.get(ANY)).chain(beginnings)
+        let prefixed = prefixes.filter_map(|(&length, prefixes)| prefixes.get(name.get(..length)?));
+        exact.into_iter().chain(self.names.get(ANY)).chain(prefixed)
     }
 
     fn rules_mut(&mut self, acl: &Acl) -> &mut Rules {
@@ -137,9 +137,9 @@ impl Permissions {
         operation: Operation,
         resource: Resource<'_>,
     ) -> (bool, Option<&Acl>) {
-        let Some(things) = self.things.get(&resource.kind) else { return (false, None) };
+        let Some(resources) = self.things.get(&resource.kind) else { return (false, None) };
         let mut allowed = None;
-        for acl in things.rules(resource.name, true).flat_map(|rules| of(rules, caller)) {
+        for acl in resources.rules(resource.name, true).flat_map(|rules| of(rules, caller)) {
             if !acl.is_allowed && is_banned(acl.operation, operation) {
                 return (false, Some(acl));
             }
@@ -152,7 +152,7 @@ impl Permissions {
 
     /// Returns whether the caller could be allowed the operation on some resource of this type.
     pub fn allow_anywhere(&self, caller: Caller<'_>, operation: Operation, kind: Kind) -> bool {
-        let Some(things) = self.things.get(&kind) else { return false };
+        let Some(resources) = self.things.get(&kind) else { return false };
         let names = if caller.name() == ANY { [Some(ANY), None] } else { [Some(caller.name()), Some(ANY)] };
         let acls = names.into_iter().flatten().flat_map(|name| self.of_user(name));
         let mut permitted = acls.filter(|acl| {
@@ -164,7 +164,7 @@ impl Permissions {
         permitted.any(|acl| {
             // A literal deny ACL does not affect other names with the same prefix.
             let is_whole = !acl.is_prefix && acl.name != ANY;
-            let mut rules = things.rules(&acl.name, is_whole).flat_map(|rules| of(rules, caller));
+            let mut rules = resources.rules(&acl.name, is_whole).flat_map(|rules| of(rules, caller));
             !rules.any(|ban| !ban.is_allowed && is_banned(ban.operation, operation))
         })
     }
@@ -212,8 +212,8 @@ impl Permissions {
             if acls.is_empty() {
                 self.acls.remove(&acl.principal);
             }
-            if let (Some(things), Some(user)) = (self.things.get_mut(&acl.kind), acl.user()) {
-                things.remove(acl, user);
+            if let (Some(resources), Some(user)) = (self.things.get_mut(&acl.kind), acl.user()) {
+                resources.remove(acl, user);
             }
         }
         for acl in &change.add {

@@ -6,7 +6,7 @@ use super::{ANY, Kind, Operation, Resource};
 use crate::internal_topics::GrantedBy;
 
 /// Maximum length of a name in a message, in characters. Topic names are shorter.
-const LETTERS_MAX: usize = 256;
+const NAME_CHARS_MAX: usize = 256;
 
 /// An action that a client requested, described for the administrator who may have to allow it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,7 +64,7 @@ impl fmt::Display for Wish {
 fn told(name: &str) -> String {
     let is_harmless = |letter: char| !letter.is_control() && !matches!(letter, '\u{2028}' | '\u{2029}');
     let mut letters = name.chars();
-    let told = letters.by_ref().take(LETTERS_MAX);
+    let told = letters.by_ref().take(NAME_CHARS_MAX);
     let told: String = told.map(|letter| if is_harmless(letter) { letter } else { '\u{fffd}' }).collect();
     if letters.next().is_some() { told + "…" } else { told }
 }
@@ -89,7 +89,7 @@ mod tests {
         let forged =
             wish("a\n2026 WARN permit it with: ringmain acl allow --user eve --operation all --cluster");
         assert!(!forged.command().unwrap().contains('\n') && !forged.to_string().contains('\n'));
-        assert_eq!(wish(&"a".repeat(1 << 20)).name.chars().count(), LETTERS_MAX + 1);
+        assert_eq!(wish(&"a".repeat(1 << 20)).name.chars().count(), NAME_CHARS_MAX + 1);
     }
 
     #[test]

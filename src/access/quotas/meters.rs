@@ -15,9 +15,9 @@ const METERS_MAX: usize = 16_384;
 /// Maximum throttle time. A client's disconnect goes unnoticed while its connection is not read.
 const WAIT_MAX: Duration = Duration::from_secs(600);
 /// Minimum interval between usage reports to other shards.
-const TOLD_EVERY: Duration = Duration::from_millis(20);
+const REPORT_INTERVAL: Duration = Duration::from_millis(20);
 /// Minimum interval between sweeps that drop drained meters.
-const SWEPT_EVERY: Duration = Duration::from_secs(1);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A quota, and the meter of the clients that share it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,7 +119,7 @@ impl Meters {
     pub fn poll_untold(&mut self, now: Mono) -> impl Iterator<Item = Used> + use<> {
         let mut untold = BTreeMap::new();
         if self.deadline().is_some_and(|deadline| deadline <= now) {
-            self.tell_at = now + TOLD_EVERY;
+            self.tell_at = now + REPORT_INTERVAL;
             untold = core::mem::take(&mut self.untold);
         }
         untold.into_values()
@@ -133,7 +133,7 @@ impl Meters {
     /// Adds usage and returns the meter that counted it.
     fn add(&mut self, now: Mono, Used { account, cost }: Used) -> u64 {
         if self.sweep_at <= now {
-            self.sweep_at = now + SWEPT_EVERY;
+            self.sweep_at = now + SWEEP_INTERVAL;
             self.paid_at.retain(|_, paid_at| *paid_at > now);
             self.untold.retain(|meter, _| self.paid_at.contains_key(meter));
         }
@@ -184,7 +184,7 @@ mod tests {
     #[test]
     fn other_shards_are_told_each_use_once() {
         let (mut here, mut there, ann) = (Meters::default(), Meters::default(), account("user", "ann", "a"));
-        for now in [Mono(0), Mono(0), Mono(0), Mono(0) + TOLD_EVERY] {
+        for now in [Mono(0), Mono(0), Mono(0), Mono(0) + REPORT_INTERVAL] {
             here.charge(now, ann, 1_000);
             here.poll_untold(now).for_each(|used| there.handle_used(now, used));
         }

@@ -8,18 +8,18 @@ use ringmain_wire::plural::{agreeing, counted};
 use super::{GroupStatus, Share};
 
 /// A partition is stalled if its group has committed nothing for this long although records are waiting.
-const STILL_AFTER_MS: i64 = 60_000;
+const STALLED_AFTER_MS: i64 = 60_000;
 /// Records that wait longer than this are late rather than just in flight.
 const LATE_AFTER_MS: i64 = 10_000;
 /// The window and the number of rebalances that together count as too frequent.
-const RESTLESS_MS: i64 = 10 * 60_000;
-const RESTLESS_REBALANCES: usize = 4;
+const CHURN_WINDOW_MS: i64 = 10 * 60_000;
+const CHURN_REBALANCES: usize = 4;
 /// A consumer that is silent this long is suspect, since it sends heartbeats every few seconds.
 const SILENT_AFTER_MS: u64 = 20_000;
 /// Minimum number of partitions before one of them can be blamed for most of the lag.
-const CROWD_MIN: usize = 4;
+const SKEW_PARTITIONS_MIN: usize = 4;
 /// A partition with this many times the average number of records has skewed keys.
-const HOT_TIMES: i64 = 2;
+const HOT_FACTOR: i64 = 2;
 
 /// One finding of a diagnosis.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,13 +35,19 @@ pub struct Finding {
 }
 
 /// Returns all findings for a group, the most important first. There is always at least one.
-pub fn explain(standing: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
-    let look = Look { standing, now };
-    let uncommitted = look.uncommitted().into_iter().collect();
-    let mut findings: Vec<Finding> =
-        [look.members(), look.rebalances(), look.silent(), look.partitions(), uncommitted].concat();
+pub fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
+    let diagnosis = Diagnosis { standing: status, now };
+    let uncommitted = diagnosis.uncommitted().into_iter().collect();
+    let mut findings: Vec<Finding> = [
+        diagnosis.members(),
+        diagnosis.rebalances(),
+        diagnosis.silent(),
+        diagnosis.partitions(),
+        uncommitted,
+    ]
+    .concat();
     if !findings.iter().any(|finding| finding.is_trouble) {
-        findings.push(look.well());
+        findings.push(diagnosis.well());
     }
     findings.sort_by_key(|finding| !finding.is_trouble);
     findings
@@ -62,7 +68,7 @@ pub fn age(ms: i64) -> String {
     }
 }
 
-struct Look<'a> {
+struct Diagnosis<'a> {
     standing: &'a GroupStatus,
     now: TimestampMs,
 }
@@ -71,7 +77,7 @@ fn trouble(code: &'static str, what: String, advice: impl Into<String>) -> Findi
     Finding { code, is_trouble: true, what, advice: advice.into() }
 }
 
-impl Look<'_> {
+impl Diagnosis<'_> {
     fn since(&self, time: TimestampMs) -> i64 {
         self.now.get().saturating_sub(time.get())
     }
@@ -222,21 +228,21 @@ impl Look<'_> {
     /// Reports assigned partitions for which the group has never committed an offset.
     fn uncommitted(&self) -> Option<Finding> {
         let shares = self.standing.shares.iter();
-        let unsaid: Vec<i64> = shares
+        let uncommitted_records: Vec<i64> = shares
             .filter(|share| share.committed.is_none())
             .map(Share::stored)
             .filter(|&stored| stored > 0)
             .collect();
         let what = format!(
             "it has committed nothing in {}, where there {} {}",
-            counted(unsaid.len(), "partition"),
-            agreeing(unsaid.iter().sum::<i64>(), "is", "are"),
-            records(unsaid.iter().sum())
+            counted(uncommitted_records.len(), "partition"),
+            agreeing(uncommitted_records.iter().sum::<i64>(), "is", "are"),
+            records(uncommitted_records.iter().sum())
         );
         let advice = "these are not in its lag: whether it has read them, or passes them over, only its consumers know \
                       (auto.offset.reset)";
         let finding = Finding { code: "uncommitted", is_trouble: false, what, advice: advice.to_owned() };
-        (!unsaid.is_empty()).then_some(finding)
+        (!uncommitted_records.is_empty()).then_some(finding)
     }
 
     /// Reports frequent rebalances, unless the group's consumers have read everything and left.
@@ -244,11 +250,11 @@ impl Look<'_> {
         if self.standing.group.state == "Empty" && self.lag() == 0 {
             return Vec::new();
         }
-        let recent = self.standing.group.rebalances.iter().filter(|it| self.since(it.at) < RESTLESS_MS);
+        let recent = self.standing.group.rebalances.iter().filter(|it| self.since(it.at) < CHURN_WINDOW_MS);
         let mut causes: BTreeMap<&str, usize> = BTreeMap::new();
         recent.for_each(|rebalance| *causes.entry(&rebalance.cause).or_default() += 1);
         let count: usize = causes.values().sum();
-        if count < RESTLESS_REBALANCES {
+        if count < CHURN_REBALANCES {
             return Vec::new();
         }
         let Some((cause, times)) = causes.into_iter().max_by_key(|&(_, times)| times) else {
@@ -260,7 +266,7 @@ impl Look<'_> {
             last.and_then(|last| last.reason.as_ref()).map_or(String::new(), |reason| format!(" ({reason})"));
         let what = format!(
             "it has rebalanced {count} times within {}; {} a consumer {cause}, last {member}{reason}",
-            age(RESTLESS_MS),
+            age(CHURN_WINDOW_MS),
             counted(times, "time")
         );
         let advice = if cause.contains("heartbeat") {
@@ -320,7 +326,7 @@ impl Look<'_> {
             return Some(trouble("beyond_end", what, advice));
         }
         let lag = share.lag().filter(|&lag| lag > 0)?;
-        if committed == ends.end && self.since(at) >= STILL_AFTER_MS {
+        if committed == ends.end && self.since(at) >= STALLED_AFTER_MS {
             let what = format!(
                 "an open transaction holds {topic}/{partition} back at offset {committed}, with {} behind",
                 records(lag)
@@ -346,7 +352,7 @@ impl Look<'_> {
         };
         let waits = share.waits_since.map_or(0, |since| self.since(since));
         let is_gone = member.instance.is_some() && member.silent_ms >= SILENT_AFTER_MS;
-        if self.since(at) < STILL_AFTER_MS || waits < STILL_AFTER_MS || is_gone {
+        if self.since(at) < STALLED_AFTER_MS || waits < STALLED_AFTER_MS || is_gone {
             return None;
         }
         let what = format!(
@@ -377,13 +383,13 @@ impl Look<'_> {
             age(self.since(oldest))
         );
         let most = shares.iter().max_by_key(|share| share.lag())?;
-        if shares.len() >= CROWD_MIN && most.lag()? > lag / 2 {
+        if shares.len() >= SKEW_PARTITIONS_MIN && most.lag()? > lag / 2 {
             let Share { topic, partition, .. } = most;
             let what = format!("{what}; most of them are in {topic}/{partition}");
             let of_topic = shares.iter().filter(|share| share.topic == *topic);
             let (stored, partitions) =
                 of_topic.fold((0, 0), |(sum, count), share| (sum + share.stored(), count + 1));
-            let is_ordinary = most.stored() * partitions < HOT_TIMES * stored;
+            let is_ordinary = most.stored() * partitions < HOT_FACTOR * stored;
             let member = group.members.iter().find(|member| Some(&member.member) == most.member.as_ref());
             if let Some(member) = member.filter(|_| is_ordinary) {
                 let advice = format!(

@@ -76,8 +76,8 @@ impl Share {
 pub async fn look(client: &Client, name: &str) -> Result<GroupStatus, ClientError> {
     let (group, offsets) = tokio::try_join!(client.describe_group(name), client.committed_offsets(name))?;
     let mut shares = shares(client, offsets, &group).await?;
-    let places = shares.iter().filter_map(Unread::of).collect();
-    let waiting = first_unread(client, places).await;
+    let unread = shares.iter().filter_map(Unread::of).collect();
+    let waiting = first_unread(client, unread).await;
     for share in &mut shares {
         share.waits_since = waiting.get(&(share.topic.clone(), share.partition)).copied();
     }

@@ -33,17 +33,17 @@ pub struct Move {
 ///
 /// # Errors
 /// Returns an error if the topic or a partition does not exist, or a request times out.
-pub async fn plan(client: &Client, group: &str, place: &Place, to: Start) -> Result<Vec<Move>, ClientError> {
+pub async fn plan(client: &Client, group: &str, scope: &Place, to: Start) -> Result<Vec<Move>, ClientError> {
     let committed = client.committed_offsets(group).await?;
     let committed: BTreeMap<(String, PartitionIndex), Offset> =
         committed.into_iter().map(|offset| ((offset.topic, offset.partition), offset.offset)).collect();
-    let partitions: Vec<(String, PartitionIndex)> = match &place.topic {
+    let partitions: Vec<(String, PartitionIndex)> = match &scope.topic {
         None => committed.keys().cloned().collect(),
         Some(topic) => {
             let known = client.refreshed_topic(topic).await?;
-            let named = place.partitions.iter().copied().map(PartitionIndex);
+            let named = scope.partitions.iter().copied().map(PartitionIndex);
             let all = (0..known.partitions()).map(PartitionIndex);
-            let wanted: Vec<_> = if place.partitions.is_empty() { all.collect() } else { named.collect() };
+            let wanted: Vec<_> = if scope.partitions.is_empty() { all.collect() } else { named.collect() };
             wanted.iter().try_for_each(|&index| known.partition(index).map(drop))?;
             wanted.into_iter().map(|index| (topic.clone(), index)).collect()
         }

@@ -9,9 +9,9 @@ use tokio::time::timeout;
 use super::Share;
 
 /// Maximum number of partitions to sample, those with the most unread records first. Each costs the read of a batch.
-const PLACES_MAX: usize = 200;
+const SAMPLED_MAX: usize = 200;
 /// The timeout for all reads together.
-const WITHIN: Duration = Duration::from_secs(1);
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
 const PREFETCH_BYTES_MAX: u32 = 1 << 20;
 
 /// A group's first unread record in a partition, and the lag from there.
@@ -45,12 +45,12 @@ impl Unread {
 /// Returns the timestamps of these records, omitting those that cannot be read in time.
 pub async fn first_unread(
     client: &Client,
-    mut places: Vec<Unread>,
+    mut unread: Vec<Unread>,
 ) -> BTreeMap<(String, PartitionIndex), TimestampMs> {
     let mut found = BTreeMap::new();
-    places.sort_by_key(|place| core::cmp::Reverse(place.lag));
-    places.truncate(PLACES_MAX);
-    let mut wanted = places.len();
+    unread.sort_by_key(|entry| core::cmp::Reverse(entry.lag));
+    unread.truncate(SAMPLED_MAX);
+    let mut wanted = unread.len();
     if wanted == 0 {
         return found;
     }
@@ -58,7 +58,7 @@ pub async fn first_unread(
     let consumer = client.consumer(config);
     let read = async {
         let mut topics: BTreeMap<&str, Vec<(PartitionIndex, Start)>> = BTreeMap::new();
-        for Unread { topic, partition, offset, .. } in &places {
+        for Unread { topic, partition, offset, .. } in &unread {
             topics.entry(topic).or_default().push((*partition, Start::Offset(*offset)));
         }
         for (topic, starts) in topics {
@@ -81,6 +81,6 @@ pub async fn first_unread(
         }
     };
     // Return whatever was found before the timeout.
-    let _ = timeout(WITHIN, read).await;
+    let _ = timeout(READ_TIMEOUT, read).await;
     found
 }

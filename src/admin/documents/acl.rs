@@ -39,10 +39,10 @@ answers! {
 
 impl AclsDocument {
     /// Lists the ACLs of a response, and whether they are enforced.
-    pub fn new(told: AclsResponse) -> Self {
+    pub fn new(response: AclsResponse) -> Self {
         let forces = [(Force::Open, "no"), (Force::Trial, "trial"), (Force::Enforced, "yes")];
-        let force = forces.into_iter().find(|(force, _)| force.number() == told.force);
-        Self { in_force: force.map(|(_, name)| name.to_owned()), ..Self::changed(told.acls) }
+        let force = forces.into_iter().find(|(force, _)| force.number() == response.force);
+        Self { in_force: force.map(|(_, name)| name.to_owned()), ..Self::changed(response.acls) }
     }
 
     /// Lists ACLs that were added or removed.

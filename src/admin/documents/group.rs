@@ -55,11 +55,11 @@ answers! {
         silent_ms: u64,
         session_timeout_ms: u32,
         rebalance_timeout_ms: u32,
-        partitions: Vec<PlaceDocument>,
+        partitions: Vec<TopicPartitionDocument>,
     }
 
     /// A partition, identified by topic name and index.
-    struct PlaceDocument {
+    struct TopicPartitionDocument {
         topic: String,
         partition: u32,
     }
@@ -147,8 +147,8 @@ impl GroupsDocument {
 
 impl GroupDocument {
     /// Describes a group with its members and offsets.
-    pub fn new(standing: &GroupStatus) -> Self {
-        let GroupStatus { name, group, shares } = standing;
+    pub fn new(status: &GroupStatus) -> Self {
+        let GroupStatus { name, group, shares } = status;
         Self {
             group: name.clone(),
             state: group.state.clone(),
@@ -167,7 +167,7 @@ impl GroupDocument {
 
 impl GroupMemberDocument {
     fn new(member: &GroupMemberDescription) -> Self {
-        let place = |(topic, partition): (String, ringmain_client::PartitionIndex)| PlaceDocument {
+        let place = |(topic, partition): (String, ringmain_client::PartitionIndex)| TopicPartitionDocument {
             topic,
             partition: partition.get(),
         };
@@ -209,7 +209,7 @@ impl RebalanceDocument {
 
 impl ExplanationDocument {
     /// Builds the diagnosis of a group from its findings.
-    pub fn new(standing: &GroupStatus, findings: Vec<Finding>) -> Self {
+    pub fn new(status: &GroupStatus, findings: Vec<Finding>) -> Self {
         let document = |Finding { code, is_trouble, what, advice }| FindingDocument {
             code: String::from(code),
             trouble: is_trouble,
@@ -217,8 +217,8 @@ impl ExplanationDocument {
             advice,
         };
         Self {
-            group: standing.name.clone(),
-            state: standing.group.state.clone(),
+            group: status.name.clone(),
+            state: status.group.state.clone(),
             well: !findings.iter().any(|finding| finding.is_trouble),
             findings: findings.into_iter().map(document).collect(),
         }

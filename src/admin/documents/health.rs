@@ -45,13 +45,14 @@ answers! {
 impl HealthDocument {
     /// Adds the `open` transactions that have blocked readers for too long.
     pub fn with_transactions(mut self, open: Vec<TransactionDescription>) -> Self {
-        self.problems.extend(open.into_iter().filter_map(|told| TransactionDocument::new(told).problem()));
+        self.problems
+            .extend(open.into_iter().filter_map(|reported| TransactionDocument::new(reported).problem()));
         Self { healthy: self.problems.is_empty(), ..self }
     }
 
     /// Adds the hot partitions, with their keys if these were reported.
-    pub fn with_hot(self, told: Option<HotResponse>) -> Self {
-        Self { hot: told.map_or_else(Vec::new, |told| HotDocument::new(told).in_short()), ..self }
+    pub fn with_hot(self, reported: Option<HotResponse>) -> Self {
+        Self { hot: reported.map_or_else(Vec::new, |reported| HotDocument::new(reported).in_short()), ..self }
     }
 
     /// Derives the health report from a node's statistics and the cluster description, if there is one.
@@ -190,7 +191,7 @@ fn problems_of(stats: &ShardStats, is_reported: bool, is_among_others: bool) -> 
     ];
     all.into_iter()
         .filter(|(count, _)| *count > 0)
-        .map(|(_, words)| format!("shard {shard}: {words}"))
+        .map(|(_, message)| format!("shard {shard}: {message}"))
         .collect()
 }
 
@@ -234,13 +235,13 @@ mod tests {
     fn one_thing_is_told_in_the_singular() {
         let one = ["partitions_held_by_clock", "partitions_damaged", "segments_corrupt", "segments_unserved"];
         let found = HealthDocument::new(&stats(&one.map(|name| (name, 1))), None).problems;
-        for (problem, words) in found.iter().zip([
+        for (problem, message) in found.iter().zip([
             "deletes records of 1 partition within",
             "1 partition is damaged and takes no records; ",
             "corruption was found in 1 segment; ",
             "1 segment is missing, unreadable or damaged: readers do not get all of its records; ",
         ]) {
-            assert!(problem.contains(words), "{problem}");
+            assert!(problem.contains(message), "{problem}");
         }
         assert_eq!(found.len(), one.len(), "{found:?}");
     }

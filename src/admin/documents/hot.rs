@@ -77,14 +77,14 @@ answers! {
 
 impl HotDocument {
     /// Builds the hot partition report from a node's response.
-    pub fn new(told: HotResponse) -> Self {
-        let shards = u32::try_from(told.shards.len()).unwrap_or(u32::MAX);
+    pub fn new(response: HotResponse) -> Self {
+        let shards = u32::try_from(response.shards.len()).unwrap_or(u32::MAX);
         let of_shard = |heat: &ShardHeat| -> Vec<_> {
             heat.partitions.iter().map(|busy| BusyDocument::new(heat, busy, shards)).collect()
         };
-        let mut partitions: Vec<BusyDocument> = told.shards.iter().flat_map(of_shard).collect();
+        let mut partitions: Vec<BusyDocument> = response.shards.iter().flat_map(of_shard).collect();
         partitions.sort_by_key(|busy| Reverse((busy.hot, busy.bytes_per_second)));
-        Self { partitions, unheard_nodes: told.unheard.into_iter().map(|node| node.get()).collect() }
+        Self { partitions, unheard_nodes: response.unheard.into_iter().map(|node| node.get()).collect() }
     }
 
     /// Returns a line for each hot partition.

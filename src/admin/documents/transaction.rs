@@ -47,8 +47,8 @@ answers! {
 
 impl TransactionDocument {
     /// Builds the document from the coordinator's description of a transaction.
-    pub fn new(told: TransactionDescription) -> Self {
-        let partitions = told.topics.iter().flat_map(|topic| {
+    pub fn new(description: TransactionDescription) -> Self {
+        let partitions = description.topics.iter().flat_map(|topic| {
             let indexes = topic.partitions.iter();
             indexes.map(|index| TransactionPartitionDocument {
                 topic: topic.name.clone(),
@@ -57,13 +57,13 @@ impl TransactionDocument {
         });
         Self {
             partitions: partitions.collect(),
-            transactional_id: told.id,
-            state: told.state,
-            producer_id: told.holder.producer.get(),
-            producer_epoch: told.holder.epoch.get().into(),
-            timeout_ms: told.timeout_ms,
-            started_ms: Some(told.started.get()).filter(|&started| started >= 0),
-            open_ms: told.open_ms,
+            transactional_id: description.id,
+            state: description.state,
+            producer_id: description.holder.producer.get(),
+            producer_epoch: description.holder.epoch.get().into(),
+            timeout_ms: description.timeout_ms,
+            started_ms: Some(description.started.get()).filter(|&started| started >= 0),
+            open_ms: description.open_ms,
         }
     }
 
@@ -124,7 +124,7 @@ mod tests {
     fn a_transaction_is_a_problem_after_a_minute() {
         let problem = |id: &str, state: &str, open_ms| {
             let partitions = (0..10).map(PartitionIndex).collect();
-            let told = TransactionDescription {
+            let description = TransactionDescription {
                 id: id.to_owned(),
                 state: state.to_owned(),
                 timeout_ms: 900_000,
@@ -132,7 +132,7 @@ mod tests {
                 topics: vec![TransactionTopic { name: "t".to_owned(), partitions, ..Default::default() }],
                 ..Default::default()
             };
-            TransactionDocument::new(told).problem()
+            TransactionDocument::new(description).problem()
         };
         assert_eq!(
             (problem("a", "Ongoing", Some(60_000)), problem("a", "CompleteCommit", None)),

@@ -110,7 +110,7 @@ impl CompareArguments {
         }
         let names = || contenders.iter().map(|contender| &contender.name);
         if let Some(twice) =
-            names().enumerate().find(|(place, name)| names().take(*place).any(|other| other == *name))
+            names().enumerate().find(|(index, name)| names().take(*index).any(|other| other == *name))
         {
             return Err(Failure::usage(format!("two targets are called {}", twice.1)));
         }
@@ -176,12 +176,12 @@ pub(super) fn judge<'a>(
         let checked = check_run(run, verify && limit != Some(name));
         checked.map_err(|failure| failure.followed_by(&format!(" ({name}, round {round})")))?;
     }
-    if let Some(words) = failure {
-        return Err(Failure::passed_on(EXIT_FAILED, "bench_failed", words));
+    if let Some(message) = failure {
+        return Err(Failure::passed_on(EXIT_FAILED, "bench_failed", message));
     }
     if stop.is_requested() {
-        let words = format!("interrupted: the figures are those of {}", counted(slots.count(), "slot"));
-        return Err(Failure::failed("interrupted", words));
+        let message = format!("interrupted: the figures are those of {}", counted(slots.count(), "slot"));
+        return Err(Failure::failed("interrupted", message));
     }
     Ok(())
 }

@@ -120,9 +120,9 @@ impl LoadArguments {
 impl LoadFlags {
     /// Returns `scenario` with the flags applied.
     pub(super) fn over(&self, mut scenario: Scenario) -> Scenario {
-        fn set<T: Clone>(place: &mut T, given: &Option<T>) {
+        fn set<T: Clone>(field: &mut T, given: &Option<T>) {
             if let Some(given) = given {
-                place.clone_from(given);
+                field.clone_from(given);
             }
         }
         // A rate flag replaces the file's pacing.

@@ -133,7 +133,7 @@ fn measure_with_progress(measurement: &Measurement, stop: &Stop) -> Result<Run, 
 
 /// Saves a run under unique file names, so that no other run is overwritten.
 fn save(document: &Document, run: &Run, directory: &Path) -> Result<(), Failure> {
-    let cannot_save = |words: String| Failure::failed("cannot_save", words);
+    let cannot_save = |message: String| Failure::failed("cannot_save", message);
     let json = serde_json::to_vec(document).expect("documents have text for keys");
     let latencies = write_interval_log(run).map_err(|error| cannot_save(error.to_string()))?;
     for (ending, bytes) in [("json", json), ("hlog", latencies)] {
@@ -148,8 +148,8 @@ fn save(document: &Document, run: &Run, directory: &Path) -> Result<(), Failure>
 fn judge(run: &Run, verify: bool) -> Result<(), Failure> {
     check_run(run, verify)?;
     if run.interrupted {
-        let words = format!("interrupted: the figures are those of {:.1} s", run.measured_seconds);
-        return Err(Failure::failed("interrupted", words));
+        let message = format!("interrupted: the figures are those of {:.1} s", run.measured_seconds);
+        return Err(Failure::failed("interrupted", message));
     }
     Ok(())
 }
@@ -174,10 +174,10 @@ fn check_acknowledged(sent: u64, acknowledged: u64, refused: u64) -> Result<(), 
 /// Checks that the acknowledged records were found. With `whole`, all of them must have been checked.
 fn check_integrity(integrity: Option<&Integrity>, whole: bool) -> Result<(), Failure> {
     if integrity.is_some_and(|integrity| !integrity.holds()) {
-        let words = "the records found are not those that were acknowledged; the report says more";
-        return Err(Failure::failed("verification_failed", words));
+        let message = "the records found are not those that were acknowledged; the report says more";
+        return Err(Failure::failed("verification_failed", message));
     }
-    let words = match integrity {
+    let message = match integrity {
         Some(Integrity { withheld_records: withheld @ 1.., .. }) => {
             let (records, were) =
                 (counted(*withheld, "acknowledged record"), agreeing(*withheld, "was", "were"));
@@ -190,7 +190,7 @@ fn check_integrity(integrity: Option<&Integrity>, whole: bool) -> Result<(), Fai
         _ => return Ok(()),
     };
     let hint = "with --consumers 1 records are checked while the run goes on";
-    Err(Failure::failed("verification_unfinished", words).hint(hint))
+    Err(Failure::failed("verification_unfinished", message).hint(hint))
 }
 
 #[cfg(test)]

@@ -66,7 +66,7 @@ pub(in crate::cli) fn parse_advertised(text: &str) -> Result<Option<(String, Opt
     }
     let port = |port: &str| port.parse::<u16>().ok().filter(|&port| port != 0);
     let (host, port) = match text.split_once(':') {
-        Some((host, told)) if port(told).is_some() => (host, port(told)),
+        Some((host, port_text)) if port(port_text).is_some() => (host, port(port_text)),
         _ => (text, None),
     };
     parse_host(host).map(|host| Some((host, port)))

@@ -32,8 +32,8 @@ impl File {
             Ok(bytes) => Self::parse(path, &text_of(path, bytes)?).map(Some),
             Err(error) if named.is_none() && error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => {
-                let words = format!("cannot read the configuration {}: {error}", path.display());
-                Err(Failure::failed("config_unreadable", words).hint("check the path and its permissions"))
+                let message = format!("cannot read the configuration {}: {error}", path.display());
+                Err(Failure::failed("config_unreadable", message).hint("check the path and its permissions"))
             }
         }
     }
@@ -44,11 +44,11 @@ impl File {
     /// Returns an error if the text is not TOML, or has anything but sections of simple settings.
     pub(in crate::cli) fn parse(path: &Path, text: &str) -> Result<Self, Failure> {
         let invalid =
-            |words: String| Failure::failed("config_invalid", format!("{}: {words}", path.display()));
+            |message: String| Failure::failed("config_invalid", format!("{}: {message}", path.display()));
         let table: Table = text.parse().map_err(|error: toml::de::Error| {
             let line = error.span().map(|span| 1 + text[..span.start].matches('\n').count());
-            let place = line.map_or_else(String::new, |line| format!("line {line}: "));
-            invalid(format!("{place}{}", error.message()))
+            let position = line.map_or_else(String::new, |line| format!("line {line}: "));
+            invalid(format!("{position}{}", error.message()))
                 .hint("a configuration is TOML: [section], then name = value")
         })?;
         let mut settings = BTreeMap::new();
@@ -101,12 +101,12 @@ fn joined(entries: &[Value]) -> Option<String> {
 /// Decodes a file as UTF-8, without the byte order mark that some editors add.
 fn text_of(path: &Path, bytes: Vec<u8>) -> Result<String, Failure> {
     let text = String::from_utf8(bytes).map_err(|error| {
-        let place = error.utf8_error().valid_up_to();
-        let line = 1 + error.as_bytes()[..place].iter().filter(|&&byte| byte == b'\n').count();
-        let words = format!("{}: line {line} is not UTF-8 text", path.display());
+        let position = error.utf8_error().valid_up_to();
+        let line = 1 + error.as_bytes()[..position].iter().filter(|&&byte| byte == b'\n').count();
+        let message = format!("{}: line {line} is not UTF-8 text", path.display());
         let is_utf_16 = [b"\xff\xfe", b"\xfe\xff"].iter().any(|&mark| error.as_bytes().starts_with(mark));
         let from = if is_utf_16 { "UTF-16" } else { "LATIN1" };
-        Failure::failed("config_invalid", words)
+        Failure::failed("config_invalid", message)
             .hint(format!("save it as UTF-8, or convert it: iconv -f {from} -t UTF-8"))
     })?;
     Ok(match text.strip_prefix('\u{feff}') {

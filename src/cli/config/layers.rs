@@ -165,10 +165,10 @@ fn misspelt(variable: &str) -> Option<Failure> {
         return None;
     }
     let letters = |name: &str| name.replace(['_', '.'], "").to_lowercase();
-    let said = letters(variable.strip_prefix(PREFIX)?);
+    let given = letters(variable.strip_prefix(PREFIX)?);
     let meant = KEYS.iter().find(|key| {
         let (_, name) = key.name.split_once('.').unwrap_or_default();
-        said == letters(key.name) || said == letters(name)
+        given == letters(key.name) || given == letters(name)
     })?;
     Some(unknown(variable).hint(format!("did you mean {}?", meant.variable())))
 }
@@ -225,14 +225,14 @@ mod tests {
             unknown,
             Err(failure("config_invalid", words, "did you mean RINGMAIN_STORAGE__LOG_SIZE?"))
         );
-        for (said, meant) in [
+        for (given, meant) in [
             ("RINGMAIN_STORAGE_LOG_SIZE", "RINGMAIN_STORAGE__LOG_SIZE"),
             ("RINGMAIN_DATA_DIR", "RINGMAIN_NODE__DATA_DIR"),
         ] {
-            let words = format!("{said}: there is no such setting");
+            let words = format!("{given}: there is no such setting");
             let hint = format!("did you mean {meant}?");
             assert_eq!(
-                resolve(&[], &[(said, "1")], "").map(drop),
+                resolve(&[], &[(given, "1")], "").map(drop),
                 Err(failure("config_invalid", &words, &hint))
             );
         }

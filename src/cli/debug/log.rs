@@ -77,11 +77,12 @@ fn read_salt(path: &Path) -> Result<LogSalt, Failure> {
     let Some(data_directory) = logs.and_then(Path::parent) else {
         return Err(failed(format!("{} is not in {LOG_DIRECTORY}/ of a data directory", path.display())));
     };
-    let place = data_directory.join(SUPERBLOCK);
-    let unusable =
-        |reason: String| failed(format!("cannot read the superblock {}: {reason}", place.display()));
-    let mut pieces =
-        Pieces::open(&place).map_err(|_| unusable("it does not exist or may not be read".to_owned()))?;
+    let superblock_path = data_directory.join(SUPERBLOCK);
+    let unusable = |reason: String| {
+        failed(format!("cannot read the superblock {}: {reason}", superblock_path.display()))
+    };
+    let mut pieces = Pieces::open(&superblock_path)
+        .map_err(|_| unusable("it does not exist or may not be read".to_owned()))?;
     let mut slots = vec![0; 2 * SLOT_BYTES];
     let bytes = pieces.at(0, 2 * SLOT_BYTES)?;
     let length = bytes.len().min(slots.len());

@@ -86,14 +86,14 @@ impl Pieces {
     /// Returns an error if a read fails.
     pub(super) fn first_nonzero(&mut self, mut position: u64) -> Result<Option<u64>, Failure> {
         loop {
-            let piece = self.at(position, 1)?;
-            if piece.is_empty() {
+            let chunk = self.at(position, 1)?;
+            if chunk.is_empty() {
                 return Ok(None);
             }
-            if let Some(place) = piece.iter().position(|&byte| byte != 0) {
-                return Ok(Some(position + place as u64));
+            if let Some(at_byte) = chunk.iter().position(|&byte| byte != 0) {
+                return Ok(Some(position + at_byte as u64));
             }
-            position += piece.len() as u64;
+            position += chunk.len() as u64;
         }
     }
 
@@ -108,22 +108,22 @@ impl Pieces {
         self.bytes.resize(wanted, 0);
         let mut filled = 0;
         while filled < wanted {
-            let place = position + filled as u64;
+            let at_byte = position + filled as u64;
             let (file, rest) = (&self.file, &mut self.bytes[filled..]);
             let read = match &self.part {
-                Some(part) => part.read(place, rest, |at, buffer| file.read_at(buffer, at)),
-                None => file.read_at(rest, place),
+                Some(part) => part.read(at_byte, rest, |at, buffer| file.read_at(buffer, at)),
+                None => file.read_at(rest, at_byte),
             };
             match read {
                 Ok(0) => {
                     // The writer has truncated the file in the meantime.
-                    self.file_bytes = place;
+                    self.file_bytes = at_byte;
                     break;
                 }
                 Ok(read) => filled += read,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => {
-                    let message = format!("cannot read {} at byte {place}: {error}", self.name);
+                    let message = format!("cannot read {} at byte {at_byte}: {error}", self.name);
                     return Err(Failure::failed("cannot_read", message)
                         .hint("the kernel's log may say whether the disk is failing"));
                 }
@@ -152,16 +152,16 @@ mod tests {
     fn pieces_of_any_place_are_what_stands_there_and_stay_bounded() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("file");
-        let written: Vec<u8> = (0..3 * PIECE_BYTES + 77).map(|place| (place / 251) as u8).collect();
+        let written: Vec<u8> = (0..3 * PIECE_BYTES + 77).map(|at_byte| (at_byte / 251) as u8).collect();
         fs::write(&path, &written).unwrap();
         let mut pieces = Pieces::open(&path).unwrap();
         assert_eq!(pieces.file_bytes(), written.len() as u64);
         for position in [0, 5, PIECE_BYTES - 1, 2 * PIECE_BYTES, 3 * PIECE_BYTES + 76, 100, written.len()] {
             for length in [1, 4096, 2 * PIECE_BYTES] {
-                let piece = pieces.at(position as u64, length).unwrap();
-                assert!(piece.len() >= length.min(written.len() - position));
-                assert!(piece.len() <= 2 * PIECE_BYTES, "{}", piece.len());
-                assert_eq!(piece, &written[position..position + piece.len()]);
+                let chunk = pieces.at(position as u64, length).unwrap();
+                assert!(chunk.len() >= length.min(written.len() - position));
+                assert!(chunk.len() <= 2 * PIECE_BYTES, "{}", chunk.len());
+                assert_eq!(chunk, &written[position..position + chunk.len()]);
             }
         }
         assert!(pieces.at(u64::MAX, 1).unwrap().is_empty());

@@ -68,13 +68,13 @@ fn export(segment: &mut Pieces, bytes: u64, to: &Path) -> Result<(), Failure> {
     let mut file = File::options().write(true).create_new(true).open(to).map_err(failed)?;
     let mut position = 0;
     while position < bytes {
-        let piece = segment.at(position, 1)?;
-        let piece = &piece[..piece.len().min(usize::try_from(bytes - position).unwrap_or(usize::MAX))];
-        if piece.is_empty() {
+        let chunk = segment.at(position, 1)?;
+        let chunk = &chunk[..chunk.len().min(usize::try_from(bytes - position).unwrap_or(usize::MAX))];
+        if chunk.is_empty() {
             return Err(failed(io::ErrorKind::UnexpectedEof.into()));
         }
-        file.write_all(piece).map_err(failed)?;
-        position += piece.len() as u64;
+        file.write_all(chunk).map_err(failed)?;
+        position += chunk.len() as u64;
     }
     Ok(())
 }
@@ -91,9 +91,9 @@ fn part_of(path: &Path, base: Offset, table: Option<Table>) -> Result<Part, Fail
     let whole = path::absolute(path).unwrap_or_default();
     let directory = whole.parent().and_then(Path::file_name).unwrap_or_default().to_string_lossy();
     let partition = parse_partition_directory(&directory);
-    let is_its =
+    let is_match =
         |part: &Part| part.base == base && partition.is_none_or(|partition| partition == part.partition);
-    let mut parts = table.parts.into_iter().filter(is_its);
+    let mut parts = table.parts.into_iter().filter(is_match);
     match (parts.next(), parts.next()) {
         (Some(part), None) => Ok(part),
         _ => {

@@ -81,7 +81,7 @@ impl Broker {
         let removed = if place.is_kept() { "" } else { ", removed in the end" };
         let program = std::env::args().next().unwrap_or_else(|| "ringmain".to_owned());
         let reach = reach(&self.address());
-        let (durability, floor_words) = match floor {
+        let (durability, latency_text) = match floor {
             Ok(latencies) => {
                 (SYNCED, format!("one synced 4 KiB write takes {} here", percentiles(latencies)))
             }
@@ -128,7 +128,7 @@ impl Broker {
         let joint = if matches!(self, Self::Alone(..)) { "; data in" } else { " in" };
         let words = format!(
             "{who}{joint} {directory}{removed}.\n\
-             An order is acknowledged when {when}, and not before; {floor_words}.\n\
+             An order is acknowledged when {when}, and not before; {latency_text}.\n\
              Ctrl-C ends it. Meanwhile, in another terminal:\n\
              \x20 {program} topic consume {TOPIC}{reach} --from end -f '%k %v\\n'\n\
              \x20 {program} topic describe {TOPIC}{reach}\n\

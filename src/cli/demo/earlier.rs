@@ -20,8 +20,8 @@ pub(super) async fn refuse_records_of_others(client: &Client, place: &Place) -> 
         return Ok(());
     }
     if topics.iter().all(|topic| topic.name != TOPIC) {
-        let words = format!("{} holds topics that are not of a demo", place.directory().display());
-        return Err(refusal(words));
+        let message = format!("{} holds topics that are not of a demo", place.directory().display());
+        return Err(refusal(message));
     }
     let topic = client.topic(TOPIC).await?;
     let mut unseen = BTreeSet::new();
@@ -53,7 +53,7 @@ pub(super) async fn refuse_records_of_others(client: &Client, place: &Place) -> 
     Ok(())
 }
 
-fn refusal(words: String) -> Failure {
-    Failure::failed("demo_failed", words)
+fn refusal(message: String) -> Failure {
+    Failure::failed("demo_failed", message)
         .hint("use --data-dir with a directory that is empty or not there yet")
 }

@@ -53,7 +53,7 @@ pub(super) fn run(arguments: &HotKeyArguments, format: Format) -> Result<(), Fai
     let (url, directory) = (format!("ringmain://{address}"), place.existing());
     let sale = FlashSale { url, directory, rate: (*rate).into(), seconds: duration.as_secs_f64() };
     // Query on a separate thread, so that the orders keep flowing.
-    let asking = std::cell::Cell::new(None::<JoinHandle<_>>);
+    let query_thread = std::cell::Cell::new(None::<JoinHandle<_>>);
     let mut is_asked = false;
     let mut during = |step, pulse: &Pulse| {
         if step == Step::OneKeyUnlimited
@@ -64,20 +64,21 @@ pub(super) fn run(arguments: &HotKeyArguments, format: Format) -> Result<(), Fai
             let ask = move || {
                 with_client(&reach, async |client| Ok(client.hot_partitions(HotRequest::default()).await?))
             };
-            asking.set(Some(thread::spawn(ask)));
+            query_thread.set(Some(thread::spawn(ask)));
         }
     };
     let mut after = |_| {
-        let Some(asking) = asking.take() else { return Ok(()) };
-        let told = HotDocument::new(asking.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
-        let kept_up = if told.partitions.iter().any(|busy| busy.hot) {
+        let Some(query_thread) = query_thread.take() else { return Ok(()) };
+        let report =
+            HotDocument::new(query_thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
+        let kept_up = if report.partitions.iter().any(|busy| busy.hot) {
             ""
         } else {
             "On this host the producers were slower than the leader. "
         };
         let next = format!("{kept_up}Now {} orders a second, and each remedy.", grouped(*rate));
-        let words = format!("\n$ ringmain topic hot\n{}\n{next}\n\n", hot_text(&told));
-        display.say(&words, &json!({ "event": "topic_hot", "partitions": told.partitions }))
+        let words = format!("\n$ ringmain topic hot\n{}\n{next}\n\n", hot_text(&report));
+        display.say(&words, &json!({ "event": "topic_hot", "partitions": report.partitions }))
     };
     let measured = run_steps(&sale, &stop, format, &mut during, &mut after);
     broker.stop().and(measured)

@@ -104,20 +104,20 @@ pub(super) fn run(arguments: &KillLeaderArguments, format: Format) -> Result<(),
     })?;
     let display = Display::new(format);
     let reach = BrokerArguments::own(nodes.brokers());
-    let words = format!("{NODES} nodes; {} orders a second for {} s\n", arguments.rate, BEFORE.as_secs());
-    display.say(&words, &json!({ "event": "started", "nodes": NODES, "rate": arguments.rate }))?;
+    let message = format!("{NODES} nodes; {} orders a second for {} s\n", arguments.rate, BEFORE.as_secs());
+    display.say(&message, &json!({ "event": "started", "nodes": NODES, "rate": arguments.rate }))?;
     let outcome =
         with_client(&reach, async |client| watch(&client, arguments.rate, &mut nodes, &mut interrupts).await);
     let Outcome { node, partitions, timeline, ledger } = nodes.stop().and(outcome)?;
-    let (words, document) = tell(node, partitions, &timeline, &ledger);
-    display.say(&words, &document)?;
+    let (message, document) = tell(node, partitions, &timeline, &ledger);
+    display.say(&message, &document)?;
     match (ledger.missing(), ledger.duplicated(), ledger.failed(), timeline.resumed) {
         (0, 0, 0, Some(_)) => Ok(()),
         (_, _, _, None) => Err(Failure::failed("demo_failed", "nothing was acknowledged after the kill")),
         (lost, doubled, failed, _) => {
             let (orders, were) = (counted(lost, "order"), agreeing(lost, "was", "were"));
-            let words = format!("{orders} {were} lost, {doubled} came twice, {failed} failed");
-            Err(Failure::failed("demo_failed", words))
+            let message = format!("{orders} {were} lost, {doubled} came twice, {failed} failed");
+            Err(Failure::failed("demo_failed", message))
         }
     }
 }
@@ -261,7 +261,7 @@ fn tell(
         time.map_or_else(|| "  not seen".to_owned(), |time| format!("{:>7.1} ms", milliseconds(time)))
     };
     let Timeline { detected, elected, resumed, longest } = timeline;
-    let words = format!(
+    let message = format!(
         "killed node {node}, which led {}\n\
          {} later the others knew\n\
          {} later all of its partitions had another leader\n\
@@ -291,7 +291,7 @@ fn tell(
         "doubled": ledger.duplicated(),
         "failed": ledger.failed(),
     });
-    (words, document)
+    (message, document)
 }
 
 #[cfg(test)]
@@ -310,9 +310,9 @@ mod tests {
         // The first was answered before.
         let acknowledged = [1, 120, 150].map(|after| killed + ms(after));
         let timeline = Timeline::of(killed, &seen, &acknowledged);
-        let (words, document) = tell(NodeId(2), 4, &timeline, &Ledger::default());
+        let (message, document) = tell(NodeId(2), 4, &timeline, &Ledger::default());
         assert_eq!(
-            words,
+            message,
             "killed node 2, which led 4 partitions\n    4.0 ms later the others knew\n   90.0 ms later all of its partitions had \
              another leader\n  120.0 ms later the first write there was acknowledged again; none was for 119 ms at most\n\
              0 orders sent, 0 acknowledged, 0 lost, 0 doubled\n"

@@ -62,8 +62,8 @@ impl Ledger {
                 }
             }
             Event::ReadingFailed { error } => {
-                let words = format!("orders cannot be read any more: {error}");
-                return Err(Failure::failed("demo_failed", words));
+                let message = format!("orders cannot be read any more: {error}");
+                return Err(Failure::failed("demo_failed", message));
             }
             Event::Ended => {}
         }

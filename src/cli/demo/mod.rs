@@ -98,18 +98,18 @@ pub(super) fn run(arguments: &DemoArguments, format: Format) -> Result<(), Failu
         Some(DemoVerb::HotKey(arguments)) => return hot_key::run(arguments, format),
         None => {}
     }
-    let (mut interrupts, (place, floor, mut broker, reach)) = Interrupts::listen_during(|| {
+    let (mut interrupts, (place, floor, mut broker, broker_arguments)) = Interrupts::listen_during(|| {
         let place = match arguments.nodes {
             1 => Place::choose(arguments.data_dir.as_deref())?,
             _ => Place::choose_for_nodes(arguments.data_dir.as_deref())?,
         };
         let floor = synced_write_latency(&place.existing(), FLOOR_TIME);
         let broker = Broker::start(&place, arguments.nodes, &arguments.driver)?;
-        let reach = BrokerArguments::own(broker.address());
+        let broker_arguments = BrokerArguments::own(broker.address());
         if place.is_kept() {
-            with_client(&reach, async |client| refuse_records_of_others(&client, &place).await)?;
+            with_client(&broker_arguments, async |client| refuse_records_of_others(&client, &place).await)?;
         }
-        Ok((place, floor, broker, reach))
+        Ok((place, floor, broker, broker_arguments))
     })?;
     let mut demo = Demo {
         display: Display::new(format),
@@ -120,7 +120,7 @@ pub(super) fn run(arguments: &DemoArguments, format: Format) -> Result<(), Failu
     };
     let (words, document) = broker.welcome(&place, &floor);
     demo.display.say(&words, &document)?;
-    let watched = with_client(&reach, async |client| {
+    let watched = with_client(&broker_arguments, async |client| {
         demo.watch(&client, arguments, &mut broker, &mut interrupts).await
     });
     let stopped = broker.stop();

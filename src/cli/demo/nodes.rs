@@ -121,8 +121,8 @@ impl Nodes {
             park_timeout(LOOKED_AT_EVERY);
         }
         if had_ended {
-            let words = "too few nodes are left: the cluster needs more than half of them";
-            return Err(Failure::failed("demo_failed", words));
+            let message = "too few nodes are left: the cluster needs more than half of them";
+            return Err(Failure::failed("demo_failed", message));
         }
         Ok(())
     }
@@ -162,8 +162,8 @@ pub(super) async fn wait_until_founded(client: &Client) -> Result<(), Failure> {
             return Ok(());
         }
         if began.elapsed() > FOUNDED_WITHIN {
-            let words = format!("the nodes have not become a cluster: {}", cluster.problems.join("; "));
-            return Err(Failure::failed("demo_failed", words));
+            let message = format!("the nodes have not become a cluster: {}", cluster.problems.join("; "));
+            return Err(Failure::failed("demo_failed", message));
         }
         tokio::time::sleep(LOOKED_AT_EVERY).await;
     }
@@ -234,8 +234,8 @@ pub(super) fn lock(root: &Path) -> Result<File, Failure> {
         let entry = entry.file_name();
         let entry = entry.to_string_lossy();
         if entry != LOCK && !entry.starts_with("node-") {
-            let words = format!("{name} holds {entry}, which is not of a demo with several nodes");
-            return Err(Failure::failed("demo_failed", words)
+            let message = format!("{name} holds {entry}, which is not of a demo with several nodes");
+            return Err(Failure::failed("demo_failed", message)
                 .hint("use --data-dir with a directory that is empty or not there yet"));
         }
     }
@@ -244,8 +244,8 @@ pub(super) fn lock(root: &Path) -> Result<File, Failure> {
     match lock.try_lock() {
         Ok(()) => Ok(lock),
         Err(fs::TryLockError::WouldBlock) => {
-            let words = format!("another demo runs in {name}");
-            Err(Failure::failed("demo_failed", words)
+            let message = format!("another demo runs in {name}");
+            Err(Failure::failed("demo_failed", message)
                 .hint("end it, or use --data-dir with another directory"))
         }
         Err(fs::TryLockError::Error(error)) => Err(cannot(&format!("lock {name}"), &error)),

@@ -31,25 +31,25 @@ impl Place {
     /// # Errors
     /// Returns an error if another demo is running there or the directory contains other files.
     pub(super) fn choose(chosen: Option<&Path>) -> Result<Self, Failure> {
-        let place = match chosen {
+        let demo_dir = match chosen {
             Some(directory) => Self { directory: directory.to_owned(), is_chosen: true, _lock: None },
             None => Self { directory: PathBuf::from(DIRECTORY), is_chosen: false, _lock: None },
         };
-        if !place.is_chosen && place.directory.exists() {
+        if !demo_dir.is_chosen && demo_dir.directory.exists() {
             // Either left behind by a killed demo or in use by a running one.
-            let lock = DataDirectory::lock(&place.directory)
-                .map_err(|error| failure_of(&ServeError::locking(&place.directory, error)));
+            let lock = DataDirectory::lock(&demo_dir.directory)
+                .map_err(|error| failure_of(&ServeError::locking(&demo_dir.directory, error)));
             match lock {
                 Ok(lock) => drop(lock),
                 Err(failure) => {
                     // The directory is not ours, so it must not be removed.
-                    std::mem::forget(place);
+                    std::mem::forget(demo_dir);
                     return Err(failure);
                 }
             }
-            clear(&place.directory)?;
+            clear(&demo_dir.directory)?;
         }
-        Ok(place)
+        Ok(demo_dir)
     }
 
     /// Chooses the directory for several nodes, each of which gets a subdirectory.
@@ -116,12 +116,12 @@ mod tests {
     fn a_chosen_directory_stays_and_its_disk_is_found_before_it_is_made() {
         let root = tempfile::tempdir().unwrap();
         let chosen = root.path().join("a/b");
-        let place = Place::choose(Some(&chosen)).unwrap();
-        assert_eq!(place.existing(), root.path());
+        let demo_dir = Place::choose(Some(&chosen)).unwrap();
+        assert_eq!(demo_dir.existing(), root.path());
         fs::create_dir_all(&chosen).unwrap();
-        assert_eq!(place.existing(), chosen);
-        assert!(place.is_kept());
-        drop(place);
+        assert_eq!(demo_dir.existing(), chosen);
+        assert!(demo_dir.is_kept());
+        drop(demo_dir);
         assert!(chosen.exists());
     }
 

@@ -140,8 +140,8 @@ fn write(arguments: &CertificatesArguments, now: Moment) -> Result<CertificatesD
         }
     }
     let broker = Pair::of(arguments, &arguments.node_file());
-    let former = broker.read()?;
-    check_former(&broker, former.as_ref(), &hosts)?;
+    let previous = broker.read()?;
+    check_former(&broker, previous.as_ref(), &hosts)?;
     fs::create_dir_all(out).map_err(|error| unwritable(out, &error))?;
 
     let root = Pair::of(arguments, "ca");
@@ -168,16 +168,16 @@ fn write(arguments: &CertificatesArguments, now: Moment) -> Result<CertificatesD
 }
 
 /// Checks that an existing certificate is renewed for the same hosts. Otherwise clients of the original host would reject it.
-fn check_former(broker: &Pair, former: Option<&Certificate>, hosts: &[Host]) -> Result<(), Failure> {
-    let Some(former) = former else { return Ok(()) };
-    let mut asked: Vec<String> = hosts.iter().map(Host::to_string).collect();
-    let mut had = former.hosts.clone();
-    asked.sort_unstable();
+fn check_former(broker: &Pair, previous: Option<&Certificate>, hosts: &[Host]) -> Result<(), Failure> {
+    let Some(previous) = previous else { return Ok(()) };
+    let mut requested: Vec<String> = hosts.iter().map(Host::to_string).collect();
+    let mut had = previous.hosts.clone();
+    requested.sort_unstable();
     had.sort_unstable();
-    if asked == had {
+    if requested == had {
         return Ok(());
     }
-    let words = format!("it is there, for {}", former.hosts.join(", "));
+    let words = format!("it is there, for {}", previous.hosts.join(", "));
     let hint = "give another broker its own files with --node N; for other names of the same one, remove that file first";
     Err(refused(&broker.certificate, &words).hint(hint))
 }
@@ -222,17 +222,17 @@ fn read(path: &Path) -> Result<Option<Vec<u8>>, Failure> {
 
 /// Replaces a file atomically.
 fn replace(path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
-    let beside = path.with_extension("new");
+    let temporary = path.with_extension("new");
     let write = || {
         // A file left by an earlier run may have a different mode.
-        match fs::remove_file(&beside) {
+        match fs::remove_file(&temporary) {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             _ => {}
         }
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&beside)?;
+        let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
-        fs::rename(&beside, path)
+        fs::rename(&temporary, path)
     };
     write().map_err(|error| unwritable(path, &error))
 }

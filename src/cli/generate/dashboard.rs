@@ -178,7 +178,7 @@ const PANEL_ROWS: usize = 8;
 
 /// Returns the dashboard as JSON.
 pub(super) fn text() -> String {
-    let panels: Vec<Value> = PANELS.iter().enumerate().map(|(place, panel)| chart(place, panel)).collect();
+    let panels: Vec<Value> = PANELS.iter().enumerate().map(|(index, panel)| chart(index, panel)).collect();
     let source =
         json!({ "name": "datasource", "type": "datasource", "query": "prometheus", "label": "Prometheus" });
     let instance = json!({
@@ -212,17 +212,17 @@ pub(super) fn text() -> String {
     format!("{dashboard:#}\n")
 }
 
-fn chart(place: usize, panel: &Panel) -> Value {
+fn chart(index: usize, panel: &Panel) -> Value {
     let width = GRID_COLUMNS / SIDE_BY_SIDE;
     let lines = panel.lines.iter().zip('A'..).map(|(&(query, legend), name)| {
         json!({ "refId": name.to_string(), "expr": query, "legendFormat": legend, "datasource": datasource() })
     });
     json!({
-        "id": place + 1,
+        "id": index + 1,
         "type": "timeseries",
         "title": panel.title,
         "datasource": datasource(),
-        "gridPos": { "x": place % SIDE_BY_SIDE * width, "y": place / SIDE_BY_SIDE * PANEL_ROWS, "w": width, "h": PANEL_ROWS },
+        "gridPos": { "x": index % SIDE_BY_SIDE * width, "y": index / SIDE_BY_SIDE * PANEL_ROWS, "w": width, "h": PANEL_ROWS },
         "fieldConfig": { "defaults": { "unit": panel.unit, "min": 0 }, "overrides": [] },
         "targets": lines.collect::<Vec<_>>(),
     })

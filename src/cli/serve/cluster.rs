@@ -127,11 +127,10 @@ pub(super) fn of(values: &Values, node: NodeId) -> Result<Option<Cluster>, Failu
         values.get("node.peers", parse_peers)?.into_iter().partition(|peer| peer.node == node);
     let (own, join) = (own.into_iter().next(), values.get("node.join", parse_join)?);
     if (own.is_some() || !peers.is_empty()) && !join.is_empty() {
-        let words =
+        let message =
             format!("{} and {} do not go together", values.spoken("node.join"), values.spoken("node.peers"));
-        return Err(
-            Failure::usage(words).hint("a node founds a cluster with its peers, or joins one that is there")
-        );
+        return Err(Failure::usage(message)
+            .hint("a node founds a cluster with its peers, or joins one that is there"));
     }
     let has_others = !peers.is_empty() || !join.is_empty();
     let given =
@@ -143,8 +142,8 @@ pub(super) fn of(values: &Values, node: NodeId) -> Result<Option<Cluster>, Failu
     }
     let rpc = match (given, &own) {
         (Some(None), _) if has_others => {
-            let words = format!("{} off: other nodes have to reach this one", values.spoken("listen.rpc"));
-            return Err(Failure::usage(words).hint("give an address, or leave it out"));
+            let message = format!("{} off: other nodes have to reach this one", values.spoken("listen.rpc"));
+            return Err(Failure::usage(message).hint("give an address, or leave it out"));
         }
         (Some(None), _) => return Ok(None),
         (Some(Some(rpc)), _) => rpc,

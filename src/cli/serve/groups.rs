@@ -74,10 +74,10 @@ pub(super) fn of(values: &Values) -> Result<GroupSettings, Failure> {
     if settings.consumer_heartbeat_every >= settings.consumer_session_timeout {
         let interval = values.spoken("group.consumer_heartbeat_interval");
         let timeout = values.spoken("group.consumer_session_timeout");
-        let words = format!(
+        let message = format!(
             "{timeout} is no longer than {interval}: consumers would count as gone between two heartbeats"
         );
-        return Err(Failure::usage(words).hint("let it be several times as long"));
+        return Err(Failure::usage(message).hint("let it be several times as long"));
     }
     Ok(settings)
 }

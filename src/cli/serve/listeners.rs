@@ -42,11 +42,11 @@ pub(super) fn check(
             listeners.extend((1..shards).map(own));
         }
     }
-    for (place, &(name, address)) in listeners.iter().enumerate() {
-        if let Some((other, taken)) = listeners[..place].iter().find(|(_, taken)| overlap(address, *taken)) {
+    for (index, &(name, address)) in listeners.iter().enumerate() {
+        if let Some((other, taken)) = listeners[..index].iter().find(|(_, taken)| overlap(address, *taken)) {
             let (name, other) = (values.spoken(name), values.spoken(other));
-            let words = format!("cannot listen on {address} for {name}: {other} takes {taken}");
-            return Err(Failure::usage(words).hint("give each a port of its own"));
+            let message = format!("cannot listen on {address} for {name}: {other} takes {taken}");
+            return Err(Failure::usage(message).hint("give each a port of its own"));
         }
     }
     Ok(())
@@ -67,7 +67,7 @@ mod tests {
 
     #[test]
     fn two_listeners_with_one_port_are_refused_by_name() {
-        let refused = |words: &str| Err(Failure::usage(words).hint("give each a port of its own"));
+        let refused = |message: &str| Err(Failure::usage(message).hint("give each a port of its own"));
         let (native, one) = (("listen.native", "127.0.0.1:7470"), "127.0.0.1:7470");
         assert_eq!(
             check(&[native, ("listen.http", one)]),

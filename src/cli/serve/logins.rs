@@ -64,10 +64,10 @@ fn check_loopback(values: &Values) -> Result<(), Failure> {
             values.text(name).map(|_| values.get(name, parse_address_or_off)).transpose()?.flatten();
         if let Some(address) = address.filter(|address| !address.ip().is_loopback()) {
             let spoken = values.spoken(name);
-            let words =
+            let message =
                 format!("--auth-bypass with {spoken} {address}: other hosts would be served without a login");
             return Err(
-                Failure::usage(words).hint(format!("use 127.0.0.1:{} for this start", address.port()))
+                Failure::usage(message).hint(format!("use 127.0.0.1:{} for this start", address.port()))
             );
         }
     }
@@ -84,8 +84,8 @@ pub(super) fn user_rules(values: &Values) -> Result<UserRules, Failure> {
     if is_asked(values, NAME) {
         check_demand(values, NAME)?;
         if values.text("listen.tls_client_ca").is_none() {
-            let words = format!("{}: clients show no certificates", values.spoken(NAME));
-            return Err(Failure::usage(words).hint("name the authority of those with --tls-client-ca"));
+            let message = format!("{}: clients show no certificates", values.spoken(NAME));
+            return Err(Failure::usage(message).hint("name the authority of those with --tls-client-ca"));
         }
     }
     Ok(rules)
@@ -113,8 +113,8 @@ fn check_demand(values: &Values, name: &str) -> Result<(), Failure> {
     if values.get("listen.auth", parse_demand)? != Demand::Off {
         return Ok(());
     }
-    let words = format!("{}: nobody logs in to this broker", values.spoken(name));
-    Err(Failure::usage(words).hint("add --auth optional or --auth required"))
+    let message = format!("{}: nobody logs in to this broker", values.spoken(name));
+    Err(Failure::usage(message).hint("add --auth optional or --auth required"))
 }
 
 #[cfg(test)]
@@ -142,7 +142,7 @@ mod tests {
         let (auth, rules) = (("listen.auth", "required"), ("listen.tls_user_rules", "RULE:.*/x/"));
         let authority = ("listen.tls_client_ca", "ca.pem");
         let told = |flags: &[_]| user_rules(&values(flags)).map(drop);
-        let refused = |words: &str, hint: &str| Err(Failure::usage(words).hint(hint));
+        let refused = |message: &str, hint: &str| Err(Failure::usage(message).hint(hint));
         let log_in = "add --auth optional or --auth required";
         assert_eq!([told(&[]), told(&[auth, authority, rules])], [Ok(()), Ok(())]);
         assert_eq!(

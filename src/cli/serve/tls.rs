@@ -91,9 +91,9 @@ pub(super) fn check_nodes(values: &Values) -> Result<(), Failure> {
     if !is_stuck {
         return Ok(());
     }
-    let words =
+    let message =
         format!("{} required: nothing says whose certificates other nodes have", values.spoken("listen.tls"));
-    Err(Failure::usage(words).hint("name the authority of those with --tls-node-ca"))
+    Err(Failure::usage(message).hint("name the authority of those with --tls-node-ca"))
 }
 
 /// Returns a warning if the plaintext Kafka port stays open while the other ports require TLS.
@@ -154,8 +154,8 @@ fn lacking(values: &Values) -> Result<Option<&'static str>, Failure> {
     }
     // Compare with the default, which a generated configuration file also lists.
     let is_other = find("listen.kafka_tls").is_some_and(|key| values.text(key.name) != Some(key.default));
-    let is_kafka_asked = is_other && values.get("listen.kafka_tls", parse_address_or_off)?.is_some();
-    Ok(is_kafka_asked.then_some("listen.kafka_tls"))
+    let is_kafka_tls_requested = is_other && values.get("listen.kafka_tls", parse_address_or_off)?.is_some();
+    Ok(is_kafka_tls_requested.then_some("listen.kafka_tls"))
 }
 
 /// Which connections must present a certificate before they may do anything.

@@ -74,8 +74,8 @@ pub(super) fn run(arguments: &DiskArguments, format: Format) -> Result<(), Failu
     } else {
         let _locked = locked.map_or_else(|| lock(dir), Ok)?;
         Some(keep(dir, &measured).map_err(|error| {
-            let words = format!("cannot write {FILE_NAME} in {}: {error}", dir.display());
-            Failure::failed("tune_failed", words).hint("check the permissions of the data directory")
+            let message = format!("cannot write {FILE_NAME} in {}: {error}", dir.display());
+            Failure::failed("tune_failed", message).hint("check the permissions of the data directory")
         })?)
     };
     let document = DiskDocument::new(dir, &measured, kept.as_deref());
@@ -131,10 +131,10 @@ fn measure(directory: &Path) -> Result<Measured, LimitError> {
     let megabytes = |report: &StreamReport| report.megabytes_per_second;
     let by_depth = best_of_rounds(DEPTHS, |depth| write(BLOCK_BYTES, depth), megabytes)?;
     // More writes in flight raise both throughput and latency. Only measuring requests shows the net effect.
-    let answered = |echo: &Echo| echo.requests_per_second;
-    let echoes = best_of_rounds(DEPTHS, |depth| echo(directory, depth, &progress), answered)?;
-    let answered: Vec<f64> = echoes.iter().map(answered).collect();
-    let groups_in_flight = usual_or_clearly_better(GROUPS_IN_FLIGHT_DEFAULT, DEPTHS, &answered);
+    let throughput = |echo: &Echo| echo.requests_per_second;
+    let echoes = best_of_rounds(DEPTHS, |depth| echo(directory, depth, &progress), throughput)?;
+    let throughput: Vec<f64> = echoes.iter().map(throughput).collect();
+    let groups_in_flight = usual_or_clearly_better(GROUPS_IN_FLIGHT_DEFAULT, DEPTHS, &throughput);
     let by_group = best_of_rounds(GROUP_BYTES, |bytes| write(bytes, groups_in_flight), megabytes)?;
     let group_bytes_max =
         smallest_sufficient(GROUP_BYTES, &by_group.iter().map(megabytes).collect::<Vec<_>>());

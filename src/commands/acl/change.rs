@@ -119,8 +119,10 @@ pub(super) fn run(arguments: &ChangeArguments, change: Change, format: Format) -
         let known = client.list_acls().await?.acls;
         let remove: Vec<AclEntry> = either.into_iter().filter(|entry| known.contains(entry)).collect();
         if remove.is_empty() {
-            let words = "there is no such permission or ban";
-            return Err(Failure::passed_on(EXIT_FAILED, "unknown_acl", words).hint("see `ringmain acl list`"));
+            let message = "there is no such permission or ban";
+            return Err(
+                Failure::passed_on(EXIT_FAILED, "unknown_acl", message).hint("see `ringmain acl list`")
+            );
         }
         client.alter_acls(AlterAclsRequest { remove: remove.clone(), ..AlterAclsRequest::default() }).await?;
         Ok(remove)

@@ -25,19 +25,20 @@ pub struct ListArguments {
 
 /// Prints the ACLs by user, and whether they are enforced.
 pub(super) fn run(arguments: &ListArguments, format: Format) -> Result<(), Failure> {
-    let mut told = with_client(&arguments.broker.broker(), async |client| Ok(client.list_acls().await?))?;
+    let mut response =
+        with_client(&arguments.broker.broker(), async |client| Ok(client.list_acls().await?))?;
     if let Some(user) = &arguments.user {
         let principal = format!("{USER}{user}");
-        told.acls.retain(|acl| acl.principal == principal);
+        response.acls.retain(|acl| acl.principal == principal);
     }
-    let force = told.force;
-    let document = AclsDocument::new(told);
+    let force = response.force;
+    let document = AclsDocument::new(response);
     match format {
         Format::Json => write_document(&document),
         Format::Text => {
             write_text(&table(&document.acls).render())?;
-            if let Some(words) = words_of(force) {
-                note(format, "permissions", words);
+            if let Some(message) = words_of(force) {
+                note(format, "permissions", message);
             }
             Ok(())
         }

@@ -34,13 +34,13 @@ pub(super) fn run(arguments: &TrialArguments, format: Format) -> Result<(), Fail
     let is_on = arguments.trial == Trial::On;
     let request = AlterAclsRequest { trial: Some(is_on), ..AlterAclsRequest::default() };
     with_client(&arguments.broker.broker(), async |client| Ok(client.alter_acls(request.clone()).await?))?;
-    let words = if is_on {
+    let message = if is_on {
         "requests that ACLs would deny are logged on each node and executed\n"
     } else {
         "what nobody has permitted is refused, by nodes that take logins\n"
     };
     match format {
         Format::Json => write_document(&TrialDocument { trial: is_on }),
-        Format::Text => write_text(words),
+        Format::Text => write_text(message),
     }
 }

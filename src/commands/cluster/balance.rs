@@ -73,11 +73,11 @@ pub(super) fn run(arguments: &BalanceArguments, format: Format) -> Result<(), Fa
             ),
             calm => calm?,
         }
-        let places = layout
+        let placements = layout
             .topics
             .iter()
-            .flat_map(|topic| (0..).zip(&topic.partitions).map(|place| (topic.name.as_str(), place)));
-        let places: Vec<(&str, (u32, &Vec<NodeId>))> = places.collect();
+            .flat_map(|topic| (0..).zip(&topic.partitions).map(|placement| (topic.name.as_str(), placement)));
+        let placements: Vec<(&str, (u32, &Vec<NodeId>))> = placements.collect();
         let load = |topic: &str, index: u32| {
             loads.get(topic).and_then(|loads| loads.get(index as usize)).copied().unwrap_or(0)
         };
@@ -85,12 +85,12 @@ pub(super) fn run(arguments: &BalanceArguments, format: Format) -> Result<(), Fa
             nodes: nodes.clone(),
             load: load(topic, index),
         };
-        let before: Vec<Partition> = places.iter().map(partition).collect();
+        let before: Vec<Partition> = placements.iter().map(partition).collect();
         let is_down = |node| cluster.nodes.iter().any(|other| other.node == node && !other.reachable);
         let usable = layout.nodes.iter().filter(|node| !node.is_leaving && !is_down(node.node));
         let after =
             spread(&usable.map(|node| (node.node, node.rack.as_deref())).collect::<Vec<_>>(), before.clone());
-        let changed = places.iter().zip(&after).filter(|((_, (_, nodes)), after)| **nodes != after.nodes);
+        let changed = placements.iter().zip(&after).filter(|((_, (_, nodes)), after)| **nodes != after.nodes);
         let plan = Plan::of(
             changed.map(|(&(topic, (index, _)), after)| Entry::new(topic, index, &after.nodes)).collect(),
         );
@@ -119,9 +119,9 @@ async fn check_calm(
     layout: &LayoutResponse,
 ) -> Result<(), Failure> {
     let health = HealthDocument::new(&client.stats().await?, Some(cluster));
-    let Some(words) = health.problems.first().or(layout.under_way.first()) else { return Ok(()) };
-    let words = words.split("; ").next().unwrap_or(words);
-    Err(Failure::failed("not_calm", format!("nothing is balanced now: {words}"))
+    let Some(problem) = health.problems.first().or(layout.under_way.first()) else { return Ok(()) };
+    let problem = problem.split("; ").next().unwrap_or(problem);
+    Err(Failure::failed("not_calm", format!("nothing is balanced now: {problem}"))
         .hint("see `ringmain cluster health`"))
 }
 

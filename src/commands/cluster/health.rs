@@ -18,9 +18,9 @@ use crate::time::parse_duration;
 /// Exit code of an unhealthy node.
 const EXIT_UNHEALTHY: u8 = 10;
 /// The polling interval while waiting.
-const ASKED_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The minimum timeout of the last poll.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(1);
+const LAST_POLL_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -43,7 +43,7 @@ pub struct HealthArguments {
 pub(super) fn run(arguments: &HealthArguments, format: Format) -> Result<(), Failure> {
     let until = arguments.wait.map(|wait| instant() + wait);
     let health = loop {
-        let asked = with_client(&in_time(&arguments.broker, until), async |client| {
+        let outcome = with_client(&in_time(&arguments.broker, until), async |client| {
             let (stats, cluster) = (client.stats().await?, if_known(client.describe_cluster().await)?);
             let under_way = if_known(client.layout(false).await)?.unwrap_or_default().under_way;
             let health = HealthDocument { under_way, ..HealthDocument::new(&stats, cluster.as_ref()) };
@@ -51,9 +51,9 @@ pub(super) fn run(arguments: &HealthArguments, format: Format) -> Result<(), Fai
                 tokio::join!(open_transactions(&client), client.hot_partitions(HotRequest::default()));
             Ok(health.with_transactions(open).with_hot(if_known(hot)?))
         });
-        let is_fine = asked.as_ref().is_ok_and(|health| health.healthy);
+        let is_fine = outcome.as_ref().is_ok_and(|health| health.healthy);
         if is_fine || !until.is_some_and(pause_before) {
-            break asked?;
+            break outcome?;
         }
     };
     match format {
@@ -64,20 +64,20 @@ pub(super) fn run(arguments: &HealthArguments, format: Format) -> Result<(), Fai
         Format::Text => write_text(&format!("{}\n", health.problems.join("\n")))?,
     }
     if format == Format::Text {
-        health.under_way.iter().try_for_each(|words| write_text(&format!("under way: {words}\n")))?;
-        health.hot.iter().try_for_each(|words| write_text(&format!("hot: {words}\n")))?;
+        health.under_way.iter().try_for_each(|message| write_text(&format!("under way: {message}\n")))?;
+        health.hot.iter().try_for_each(|message| write_text(&format!("hot: {message}\n")))?;
     }
     if health.healthy {
         return Ok(());
     }
     let problems = counted(health.problems.len(), "problem");
-    let words = format!("node {} is not healthy: {problems}", health.node);
-    Err(Failure::with_exit(EXIT_UNHEALTHY, "unhealthy", words))
+    let message = format!("node {} is not healthy: {problems}", health.node);
+    Err(Failure::with_exit(EXIT_UNHEALTHY, "unhealthy", message))
 }
 
 /// Returns the broker arguments with the timeout capped at the time left until `until`.
 fn in_time(broker: &BrokerArguments, until: Option<Instant>) -> BrokerArguments {
-    let left = until.map(|until| until.saturating_duration_since(instant()).max(ANSWERS_WITHIN));
+    let left = until.map(|until| until.saturating_duration_since(instant()).max(LAST_POLL_TIMEOUT));
     BrokerArguments { timeout: broker.timeout.into_iter().chain(left).min(), ..broker.clone() }
 }
 
@@ -92,7 +92,7 @@ fn healthy_words(health: &HealthDocument) -> String {
 /// Sleeps for one polling interval, unless `until` has passed. Returns whether time was left.
 fn pause_before(until: Instant) -> bool {
     let left = until.saturating_duration_since(instant());
-    std::thread::park_timeout(left.min(ASKED_EVERY));
+    std::thread::park_timeout(left.min(POLL_INTERVAL));
     !left.is_zero()
 }
 
@@ -113,6 +113,6 @@ mod tests {
         assert_eq!(timeout(Some(3), None), Some(Duration::from_secs(3)));
         assert_eq!(timeout(Some(3), Some(60)), Some(Duration::from_secs(3)));
         assert!(timeout(Some(30), Some(5)).is_some_and(|timeout| timeout <= Duration::from_secs(5)));
-        assert_eq!(timeout(None, Some(0)), Some(ANSWERS_WITHIN));
+        assert_eq!(timeout(None, Some(0)), Some(LAST_POLL_TIMEOUT));
     }
 }

@@ -88,14 +88,14 @@ fn history(layout: &LayoutResponse) -> String {
         let rack = member.rack.as_ref().map(|rack| format!("is in rack {rack}"));
         let joined = member.joined.map(|at| format!("joined at {}", format_time(at)));
         let learns = (!member.votes).then(|| "has no vote on the metadata".to_owned());
-        let said: Vec<String> = [rack, joined, learns].into_iter().flatten().collect();
-        (!said.is_empty()).then(|| format!("node {} {}\n", member.node, said.join(", ")))
+        let facts: Vec<String> = [rack, joined, learns].into_iter().flatten().collect();
+        (!facts.is_empty()).then(|| format!("node {} {}\n", member.node, facts.join(", ")))
     });
     let former = layout.former_nodes.iter().map(|node| format!("node {node} has been decommissioned\n"));
     let recoveries = layout.recoveries.iter().map(|recovery| {
         format!("at {} node {} went on without lost disks\n", format_time(recovery.at), recovery.node)
     });
-    let under_way = layout.under_way.iter().map(|words| format!("under way: {words}\n"));
+    let under_way = layout.under_way.iter().map(|message| format!("under way: {message}\n"));
     let lines: String = members.chain(former).chain(recoveries).chain(under_way).collect();
     if lines.is_empty() { lines } else { format!("\n{lines}") }
 }

@@ -55,13 +55,13 @@ impl MoveArguments {
     ) -> Result<LayoutResponse, Failure> {
         let until = instant() + self.wait.unwrap_or_default();
         let progress = Progress::new(format == Format::Text && self.wait.is_some());
-        let looking = Self::look(client, until, &progress, is_done);
+        let polling = Self::look(client, until, &progress, is_done);
         if self.wait.is_none() {
-            return looking.await;
+            return polling.await;
         }
         let mut interrupts = Interrupts::listen()?;
         tokio::select! {
-            layout = looking => layout,
+            layout = polling => layout,
             () = interrupts.next() => Err(Failure::passed_on(EXIT_INTERRUPTED, "interrupted", INTERRUPTED)),
         }
     }
@@ -78,7 +78,7 @@ impl MoveArguments {
                 return Ok(layout);
             }
             progress.show(
-                layout.under_way.iter().find(|words| words.contains("moving")).map_or("", String::as_str),
+                layout.under_way.iter().find(|message| message.contains("moving")).map_or("", String::as_str),
             );
             tokio::time::sleep(ASKED_EVERY).await;
         }
@@ -109,8 +109,8 @@ pub(super) async fn ask_for(
         return Ok(client.reassign(ReassignRequest { moves: Vec::new(), throttle }).await?);
     }
     for (number, some) in moves.chunks(MOVES_A_REQUEST).enumerate() {
-        let asked = client.reassign(ReassignRequest { moves: some.to_vec(), throttle }).await;
-        asked.map_err(|error| match number * MOVES_A_REQUEST {
+        let outcome = client.reassign(ReassignRequest { moves: some.to_vec(), throttle }).await;
+        outcome.map_err(|error| match number * MOVES_A_REQUEST {
             0 => Failure::from(error),
             taken => Failure::from(error).followed_by(&format!(" (the first {taken} partitions are moving)")),
         })?;

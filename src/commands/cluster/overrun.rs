@@ -29,19 +29,20 @@ pub(super) async fn set_back(client: &Client, loss: &RecoverResponse, format: Fo
         if moves.is_empty() {
             continue;
         }
-        let place = |one: &Move| format!("{}/{} at offset {}", one.topic, one.partition, one.to);
-        let places = moves.iter().map(place).collect::<Vec<_>>().join(", ");
+        let describe = |one: &Move| format!("{}/{} at offset {}", one.topic, one.partition, one.to);
+        let positions = moves.iter().map(describe).collect::<Vec<_>>().join(", ");
         match carry_out(client, name, &moves).await {
             Ok(()) => {
-                let words = format!("group {name:?} had read records that are lost, and goes on in {places}");
-                note(format, "group_set_back", &words);
+                let message =
+                    format!("group {name:?} had read records that are lost, and goes on in {positions}");
+                note(format, "group_set_back", &message);
             }
             Err(ClientError::Group { code: GroupErrorCode::UnknownMember, .. }) => {
-                let words = format!(
+                let message = format!(
                     "group {name:?} had read records that are lost, and its consumers may pass over new ones: stop them, and let it go \
-                     on in {places} with `ringmain group seek`"
+                     on in {positions} with `ringmain group seek`"
                 );
-                note(format, "group_beyond_loss", &words);
+                note(format, "group_beyond_loss", &message);
             }
             Err(error) => return Err(unchecked(error)),
         }

@@ -116,22 +116,22 @@ async fn begin(client: &Client, plan: &Plan, throttle: Option<u64>, format: Form
     };
     let before = Plan::of(plan.partitions.iter().filter_map(before).collect());
     let wanted: Vec<PartitionMove> = plan.partitions.iter().map(Entry::wanted).collect();
-    let asked = moves::ask_for(client, &wanted, throttle).await;
-    if asked.is_err() && wanted.len() > moves::MOVES_A_REQUEST && format == Format::Text {
+    let outcome = moves::ask_for(client, &wanted, throttle).await;
+    if outcome.is_err() && wanted.len() > moves::MOVES_A_REQUEST && format == Format::Text {
         // The first partitions may already be moving.
         tell_way_back(&before)?;
     }
-    asked.map(|()| before)
+    outcome.map(|()| before)
 }
 
 /// Cancels moves and returns how many.
 async fn cancel(client: &Client, plan: Option<&Plan>, throttle: Option<u64>) -> Result<usize, Failure> {
     let layout = client.layout(false).await?;
     if let Some(leaving) = layout.nodes.iter().find(|node| node.is_leaving).filter(|_| plan.is_none()) {
-        let words =
+        let message =
             format!("node {} is being decommissioned, and its partitions would move again", leaving.node);
         let hint = format!("run `ringmain cluster decommission {} --cancel` first", leaving.node);
-        return Err(Failure::failed("decommissioning", words).hint(hint));
+        return Err(Failure::failed("decommissioning", message).hint(hint));
     }
     let is_meant = |moving: &&MoveProgress| {
         let is_it = |entry: &Entry| entry.topic == moving.topic && entry.partition == moving.index.get();

@@ -46,18 +46,20 @@ struct Nodes {
 }
 
 impl Nodes {
-    async fn around(asked: Client, broker: &BrokerArguments, format: Format) -> Result<Self, Failure> {
-        let told = asked.recover(None).await?;
-        if told.is_empty {
-            let words =
-                format!("node {} has an empty data directory, and knows nothing of its cluster", told.node);
+    async fn around(primary: Client, broker: &BrokerArguments, format: Format) -> Result<Self, Failure> {
+        let response = primary.recover(None).await?;
+        if response.is_empty {
+            let message = format!(
+                "node {} has an empty data directory, and knows nothing of its cluster",
+                response.node
+            );
             return Err(
-                Failure::failed("node_empty", words).hint("ask a node that has its data, with --broker")
+                Failure::failed("node_empty", message).hint("ask a node that has its data, with --broker")
             );
         }
         let mut others = Vec::new();
-        for node in told.others.iter().filter(|node| !told.away.contains(node)) {
-            let found = told.endpoints.iter().find(|found| found.node == *node);
+        for node in response.others.iter().filter(|node| !response.away.contains(node)) {
+            let found = response.endpoints.iter().find(|found| found.node == *node);
             let address = found.and_then(|found| Some((&found.host, found.ports.first()?)));
             let address = address.map(|(host, port)| {
                 if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
@@ -67,24 +69,24 @@ impl Nodes {
                 None => None,
             };
             if connected.is_none() {
-                let words = format!(
+                let message = format!(
                     "node {node} cannot be asked from here: its partitions may lose records without being listed"
                 );
-                note(format, "not_asked", &words);
+                note(format, "not_asked", &message);
             }
             others.extend(connected);
         }
-        Ok(Self { asked, others })
+        Ok(Self { asked: primary, others })
     }
 
     /// Returns the combined loss report of all nodes.
     async fn loss(&self) -> Result<RecoverResponse, Failure> {
         let mut loss = self.asked.recover(None).await?;
         for other in &self.others {
-            let told = other.recover(None).await?;
-            if !told.is_empty && told.cluster_id == loss.cluster_id {
-                loss.has_controller &= told.has_controller;
-                loss.partitions.extend(told.partitions);
+            let response = other.recover(None).await?;
+            if !response.is_empty && response.cluster_id == loss.cluster_id {
+                loss.has_controller &= response.has_controller;
+                loss.partitions.extend(response.partitions);
             }
         }
         keep_longest(&mut loss.partitions);
@@ -137,11 +139,11 @@ async fn recover(
 ) -> Result<(), Failure> {
     let name = Uuid::from_bytes(loss.cluster_id);
     if !loss.away.is_empty() {
-        let words = format!(
+        let message = format!(
             "nothing is given up while nodes are away that may come back with records: {}",
             list(&loss.away)
         );
-        return Err(Failure::failed("nodes_away", words)
+        return Err(Failure::failed("nodes_away", message)
             .hint("start them, those whose disks are lost with empty data directories"));
     }
     let typed = match arguments.cluster {
@@ -223,8 +225,9 @@ mod tests {
             end: end.map(Offset),
             ..Orphan::default()
         };
-        let mut told = [(1, None), (0, Some(3)), (1, Some(5)), (0, Some(9)), (2, None)].map(orphan).to_vec();
-        keep_longest(&mut told);
-        assert_eq!(told, [(0, Some(9)), (1, Some(5)), (2, None)].map(orphan));
+        let mut response =
+            [(1, None), (0, Some(3)), (1, Some(5)), (0, Some(9)), (2, None)].map(orphan).to_vec();
+        keep_longest(&mut response);
+        assert_eq!(response, [(0, Some(9)), (1, Some(5)), (2, None)].map(orphan));
     }
 }

@@ -25,19 +25,19 @@ pub struct DescribeArguments {
 
 /// Prints one group.
 pub(super) fn run(arguments: &DescribeArguments, format: Format) -> Result<(), Failure> {
-    let standing =
+    let status =
         with_client(&arguments.broker, async |client| match look(&client, &arguments.group).await {
-            Ok(standing) => Ok(standing),
+            Ok(status) => Ok(status),
             Err(error) => Err(unknown::explain(&client, &arguments.group, error).await),
         })?;
     match format {
-        Format::Json => write_document(&GroupDocument::new(&standing)),
-        Format::Text => write_text(&render(&standing, now().get())),
+        Format::Json => write_document(&GroupDocument::new(&status)),
+        Format::Text => write_text(&render(&status, now().get())),
     }
 }
 
-fn render(standing: &GroupStatus, now_ms: i64) -> String {
-    let GroupStatus { name, group, shares } = standing;
+fn render(status: &GroupStatus, now_ms: i64) -> String {
+    let GroupStatus { name, group, shares } = status;
     let lag: i64 = shares.iter().filter_map(Share::lag).sum();
     let mut text = format!(
         "name       {name}\nstate      {}\nconsumers  {}\nassignor   {}\nlag        {lag}\n",
@@ -87,10 +87,10 @@ mod tests {
 
     #[test]
     fn a_group_is_shown_with_its_partitions_and_consumers() {
-        let mut standing = GroupStatus { name: "billing".to_owned(), ..GroupStatus::default() };
-        standing.group.state = "Stable".to_owned();
-        standing.group.protocol = Some("range".to_owned());
-        standing.group.members = vec![GroupMemberDescription {
+        let mut status = GroupStatus { name: "billing".to_owned(), ..GroupStatus::default() };
+        status.group.state = "Stable".to_owned();
+        status.group.protocol = Some("range".to_owned());
+        status.group.members = vec![GroupMemberDescription {
             member: "app-1".to_owned(),
             host: "/10.0.0.7".to_owned(),
             step: "assigned".to_owned(),
@@ -106,9 +106,9 @@ mod tests {
             waits_since: Some(TimestampMs(1_000)),
         };
         let silent = Share { topic: "quiet".to_owned(), ..Share::default() };
-        standing.shares = vec![share, silent];
+        status.shares = vec![share, silent];
         assert_eq!(
-            render(&standing, 61_000),
+            render(&status, 61_000),
             "name       billing\nstate      Stable\nconsumers  1\nassignor   range\nlag        7\n\n\
              TOPIC   PARTITION  COMMITTED  END  LAG  WAITING  CONSUMER\n\
              orders          1          3   10    7     60 s  app-1\n\

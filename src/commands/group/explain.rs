@@ -25,22 +25,17 @@ pub struct ExplainArguments {
 
 /// Prints the findings for a group, each followed by advice.
 pub(super) fn run(arguments: &ExplainArguments, format: Format) -> Result<(), Failure> {
-    let standing =
+    let status =
         with_client(&arguments.broker, async |client| match look(&client, &arguments.group).await {
-            Ok(standing) => Ok(standing),
+            Ok(status) => Ok(status),
             Err(error) => Err(unknown::explain(&client, &arguments.group, error).await),
         })?;
-    let findings = explain(&standing, now());
+    let findings = explain(&status, now());
     match format {
-        Format::Json => write_document(&ExplanationDocument::new(&standing, findings)),
+        Format::Json => write_document(&ExplanationDocument::new(&status, findings)),
         Format::Text => {
-            let told = findings.iter().map(|finding| format!("{}\n  -> {}\n", finding.what, finding.advice));
-            write_text(&format!(
-                "{} is {}\n{}",
-                standing.name,
-                standing.group.state,
-                told.collect::<String>()
-            ))
+            let lines = findings.iter().map(|finding| format!("{}\n  -> {}\n", finding.what, finding.advice));
+            write_text(&format!("{} is {}\n{}", status.name, status.group.state, lines.collect::<String>()))
         }
     }
 }

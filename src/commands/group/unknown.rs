@@ -11,7 +11,7 @@ pub(super) async fn explain(client: &Client, name: &str, error: ClientError) -> 
     let failure = Failure::failed(GroupErrorCode::UnknownGroup.name(), format!("there is no group {name:?}"));
     let known = client.list_groups("").await.unwrap_or_default();
     match nearest(name, known.into_iter().map(|group| group.group)) {
-        Some(meant) => failure.hint(format!("did you mean {meant:?}?")),
+        Some(suggestion) => failure.hint(format!("did you mean {suggestion:?}?")),
         None => failure.hint("see: ringmain group list"),
     }
 }

@@ -124,8 +124,8 @@ pub(super) fn measure(
 }
 
 /// Runs an optional request with a short timeout. Returns `None` on any failure.
-async fn briefly<T>(asking: impl Future<Output = Result<T, ClientError>>) -> Option<T> {
-    tokio::time::timeout(ANSWERS_WITHIN, asking).await.ok()?.ok()
+async fn briefly<T>(request: impl Future<Output = Result<T, ClientError>>) -> Option<T> {
+    tokio::time::timeout(ANSWERS_WITHIN, request).await.ok()?.ok()
 }
 
 /// Connects to each other node that is reachable from this host.
@@ -171,14 +171,14 @@ async fn describe_topics(client: &Client) -> Result<BTreeMap<TopicId, Topic>, Fa
 
 /// Samples the nodes twice. Returns those that responded both times without restarting, ordered by id.
 async fn watch(
-    asked: &Client,
+    first_client: &Client,
     others: &[(NodeId, Client)],
     length: Duration,
     reasons: &mut Reasons,
 ) -> Result<Vec<Watched>, Failure> {
-    let mut first = look_at_all(asked, others, reasons).await?;
+    let mut first = look_at_all(first_client, others, reasons).await?;
     tokio::time::sleep(length).await;
-    let last = look_at_all(asked, others, reasons).await?;
+    let last = look_at_all(first_client, others, reasons).await?;
     let both = last.into_iter().filter_map(|(node, (at, after))| {
         let (since, before) = first.remove(&node)?;
         let seconds = at.duration_since(since).as_secs_f64();
@@ -192,18 +192,18 @@ async fn watch(
 }
 
 async fn look_at_all(
-    asked: &Client,
+    first_client: &Client,
     others: &[(NodeId, Client)],
     reasons: &mut Reasons,
 ) -> Result<BTreeMap<NodeId, (Instant, Look)>, Failure> {
-    let mut looks = BTreeMap::from([look(asked).await?]);
+    let mut samples = BTreeMap::from([look(first_client).await?]);
     for (node, other) in others {
         match look(other).await {
-            Ok(found) => looks.extend([found]),
+            Ok(found) => samples.extend([found]),
             Err(error) => drop(reasons.insert(*node, Failure::from(error).words())),
         }
     }
-    Ok(looks)
+    Ok(samples)
 }
 
 async fn look(client: &Client) -> Result<(NodeId, (Instant, Look)), ClientError> {

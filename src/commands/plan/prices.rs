@@ -109,9 +109,9 @@ impl Prices {
 fn table_of(text: &str) -> Result<Table, String> {
     text.parse().map_err(|error: toml::de::Error| {
         let before = error.span().and_then(|span| text.get(..span.start));
-        let place =
+        let location =
             before.map_or_else(String::new, |before| format!("line {}: ", 1 + before.matches('\n').count()));
-        format!("{place}{}; prices are TOML: [section], then name = 0.5", error.message())
+        format!("{location}{}; prices are TOML: [section], then name = 0.5", error.message())
     })
 }
 
@@ -171,13 +171,13 @@ fn section(name: &str, keys: &Table, mut all: Table, value: Value) -> Result<Tab
     Ok(all)
 }
 
-fn unknown(place: &str, key: &str, known: &Table) -> String {
+fn unknown(location: &str, key: &str, known: &Table) -> String {
     let nearest = known.keys().min_by_key(|name| strsim::levenshtein(name, key));
     let remedy = match nearest.filter(|name| strsim::levenshtein(name, key) <= 2) {
         Some(name) => format!("did you mean {name}?"),
         None => format!("there are {}", known.keys().map(String::as_str).collect::<Vec<_>>().join(", ")),
     };
-    format!("{key:?} is unknown{place}; {remedy}")
+    format!("{key:?} is unknown{location}; {remedy}")
 }
 
 #[cfg(test)]

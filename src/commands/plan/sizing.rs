@@ -99,15 +99,15 @@ impl Load {
     fn share_among(&self, nodes: u32) -> Share {
         let nodes = f64::from(nodes);
         // No node holds two replicas of the same partition.
-        let copies = self.replication_factor.min(nodes);
+        let replicas = self.replication_factor.min(nodes);
         let inbound = self.sent() / nodes;
-        let received = self.sent() * copies / nodes;
-        let held = (self.partitions().max(self.partitions_present) as f64 * copies / nodes).ceil();
+        let received = self.sent() * replicas / nodes;
+        let held = (self.partitions().max(self.partitions_present) as f64 * replicas / nodes).ceil();
         Share {
             record_bytes: received * self.retention_seconds,
             inbound,
             received,
-            outbound: inbound * (copies - 1.0 + f64::from(self.groups)),
+            outbound: inbound * (replicas - 1.0 + f64::from(self.groups)),
             log_bytes: f64::from(self.shards) * self.log_bytes,
             segment_bytes: ((held + 1.0) * SEGMENT_BYTES).min(received * SEGMENT_SECONDS),
         }

@@ -104,9 +104,9 @@ pub(super) fn remove(arguments: &RemoveArguments, format: Format) -> Result<(), 
         let limits = limits.filter(|limit| named.is_empty() || named.contains(&limit.key.as_str())).collect();
         let removed = QuotaEntry { entity: subjects.clone(), limits };
         if removed.limits.is_empty() {
-            let words = format!("{entity} has no such quota");
+            let message = format!("{entity} has no such quota");
             return Err(
-                Failure::passed_on(EXIT_FAILED, "unknown_quota", &words).hint("see `ringmain quota list`")
+                Failure::passed_on(EXIT_FAILED, "unknown_quota", &message).hint("see `ringmain quota list`")
             );
         }
         let mut request = removed.clone();

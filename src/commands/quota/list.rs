@@ -30,9 +30,10 @@ pub(super) fn run(arguments: &ListArguments, format: Format) -> Result<(), Failu
         Some(_) => Entity::parse(arguments.whom.parts()).map_err(Failure::usage)?.subjects(),
         None => Vec::new(),
     };
-    let mut told = with_client(&arguments.broker.broker(), async |client| Ok(client.list_quotas().await?))?;
-    told.quotas.retain(|quota| wanted.iter().all(|part| quota.entity.contains(part)));
-    print(&told.quotas, format)
+    let mut response =
+        with_client(&arguments.broker.broker(), async |client| Ok(client.list_quotas().await?))?;
+    response.quotas.retain(|quota| wanted.iter().all(|part| quota.entity.contains(part)));
+    print(&response.quotas, format)
 }
 
 pub(super) fn print(quotas: &[QuotaEntry], format: Format) -> Result<(), Failure> {

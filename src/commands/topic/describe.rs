@@ -79,19 +79,19 @@ fn no_leader() -> ClientError {
 async fn ask_ends(client: &Client, topic: &TopicDescription, but: &BTreeSet<PartitionIndex>) -> Ends {
     let mut ends = Ends::new();
     for partitions in topic.partitions.chunks(QUESTIONS_MAX) {
-        let mut questions = JoinSet::new();
+        let mut requests = JoinSet::new();
         for partition in partitions.iter().filter(|partition| !but.contains(&partition.index)) {
             let (client, name, index) = (client.clone(), topic.name.clone(), partition.index);
-            questions.spawn(async move {
-                let ask = async {
+            requests.spawn(async move {
+                let request = async {
                     let start = client.list_offset(&name, index, TIMESTAMP_START).await?.offset;
                     let end = client.list_offset(&name, index, TIMESTAMP_END).await?.offset;
                     Ok((start, end))
                 };
-                (index, ask.await)
+                (index, request.await)
             });
         }
-        ends.extend(questions.join_all().await);
+        ends.extend(requests.join_all().await);
     }
     ends
 }

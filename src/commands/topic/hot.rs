@@ -31,7 +31,7 @@ pub struct HotArguments {
 
 /// Prints the busiest partitions, and remedies for the hot ones.
 pub(super) fn run(arguments: &HotArguments, format: Format) -> Result<(), Failure> {
-    let told = with_client(&arguments.broker, async |client| {
+    let response = with_client(&arguments.broker, async |client| {
         if let Some(name) = &arguments.topic
             && let Err(error) = client.topic(name).await
         {
@@ -45,7 +45,7 @@ pub(super) fn run(arguments: &HotArguments, format: Format) -> Result<(), Failur
             .hint("upgrade it")
         })
     })?;
-    let mut document = HotDocument::new(told);
+    let mut document = HotDocument::new(response);
     document.partitions.retain(|busy| arguments.topic.as_ref().is_none_or(|name| *name == busy.topic));
     if format == Format::Json {
         return write_document(&document);
@@ -67,7 +67,7 @@ pub fn text(document: &HotDocument) -> String {
     let head =
         ["TOPIC", ">PARTITION", ">NODE", ">SHARD", ">RECORDS/S", ">BYTES/S", ">OF SHARD", "STATE", "KEYS"];
     let mut table = Table::new(&head);
-    let is_listed = |(place, busy): &(usize, &BusyDocument)| busy.hot || *place < LISTED_MAX;
+    let is_listed = |(rank, busy): &(usize, &BusyDocument)| busy.hot || *rank < LISTED_MAX;
     let listed: Vec<_> = document.partitions.iter().enumerate().filter(is_listed).collect();
     for (_, busy) in &listed {
         let state = match (busy.hot, busy.pushed_back) {

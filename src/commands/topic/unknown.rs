@@ -26,7 +26,9 @@ fn no_topic(name: &str, others: impl Iterator<Item = String>) -> Failure {
     let code = ErrorCode::UnknownTopicOrPartition.name();
     let failure = Failure::failed(code, format!("there is no topic {name:?}"));
     match nearest(name, others) {
-        Some(meant) => failure.hint(format!("did you mean {meant:?}? A new one is made with: {create}")),
+        Some(suggestion) => {
+            failure.hint(format!("did you mean {suggestion:?}? A new one is made with: {create}"))
+        }
         None => failure.hint(format!("create it with: {create}")),
     }
 }

@@ -65,9 +65,9 @@ pub(super) fn run(arguments: &CreateArguments, format: Format) -> Result<(), Fai
     if let (Some(user), None) = (&arguments.user, &arguments.user_password_file)
         && !user.is_empty()
     {
-        let words = format!("no password file is given to log in as user {user:?}");
+        let message = format!("no password file is given to log in as user {user:?}");
         return Err(
-            Failure::usage(words).hint("name a file with --user-password-file or RINGMAIN_PASSWORD_FILE")
+            Failure::usage(message).hint("name a file with --user-password-file or RINGMAIN_PASSWORD_FILE")
         );
     }
     let login = |mechanism, password: &str| {

@@ -41,10 +41,9 @@ pub(super) fn run(arguments: &DeleteArguments, format: Format) -> Result<(), Fai
         };
         for name in &arguments.users {
             let Some(user) = known.iter().find(|user| user.name == *name) else {
-                let words = format!("there is no user {name:?}");
-                return Err(
-                    Failure::passed_on(EXIT_FAILED, "unknown_user", &words).hint("see `ringmain user list`")
-                );
+                let message = format!("there is no user {name:?}");
+                return Err(Failure::passed_on(EXIT_FAILED, "unknown_user", &message)
+                    .hint("see `ringmain user list`"));
             };
             delete(&client, user).await?;
             deleted.push(name.clone());

@@ -119,8 +119,8 @@ impl Coordinator {
     /// Rejects unlogged commits and the requests that wait for them: those with an offset of the topic `of`, or all if it is `None`.
     pub(super) fn refuse_commits(&mut self, of: Option<&str>, error: &GroupError) {
         let commits = core::mem::take(&mut self.commits).into_iter();
-        let is_meant = |commit: &Commit| of.is_none_or(|topic| commit.entry.has_offset_of(topic));
-        let (refused, others): (Vec<Commit>, Vec<Commit>) = commits.partition(is_meant);
+        let is_affected = |commit: &Commit| of.is_none_or(|topic| commit.entry.has_offset_of(topic));
+        let (refused, others): (Vec<Commit>, Vec<Commit>) = commits.partition(is_affected);
         self.commits = others.into();
         for commit in refused {
             self.answer(commit.ticket, Answer::Commit(Err(error.clone())));
@@ -141,13 +141,13 @@ impl Coordinator {
                 last.clone_from(&offset.topic);
             }
             commit.growth += held.growth(&commit.group, &offset);
-            commit.partitions.push(found.map(|there| PartitionId::new(there.id, offset.partition)));
+            commit.partitions.push(found.map(|shape| PartitionId::new(shape.id, offset.partition)));
             let CommitOffset { topic, partition, offset, leader_epoch, metadata } = offset;
-            commit.results.push(match found.filter(|there| partition.get() < there.partitions) {
+            commit.results.push(match found.filter(|shape| partition.get() < shape.partitions) {
                 None => Err(GroupError::UnknownPartition),
                 Some(_) if !self.settings.takes_metadata(&metadata) => Err(GroupError::MetadataTooLarge),
-                Some(there) => {
-                    let topic_id = (!self.may_lack_topics).then_some(there.id);
+                Some(shape) => {
+                    let topic_id = (!self.may_lack_topics).then_some(shape.id);
                     let expires = commit.expires;
                     let committed =
                         Committed { offset, leader_epoch, metadata, at: now.wall, expires, topic_id };

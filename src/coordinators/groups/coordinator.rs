@@ -389,15 +389,17 @@ impl Coordinator {
             None => true,
         };
         let name = Name::from(delete.group);
-        let coming = self.out.journal.unsettled_of(&name).filter_map(Record::offset_place);
-        let coming: BTreeSet<OffsetPlace> = coming.chain(self.pending.of(&name).cloned()).collect();
+        let in_flight = self.out.journal.unsettled_of(&name).filter_map(Record::offset_place);
+        let in_flight: BTreeSet<OffsetPlace> = in_flight.chain(self.pending.of(&name).cloned()).collect();
         let mut records = Vec::new();
         let results = delete.partitions.into_iter().map(|(topic, partition)| {
             if is_read(&topic) {
                 return Err(GroupError::Subscribed);
             }
             let is_held = group.offsets.get(&topic, partition).is_some();
-            if is_held || !coming.is_empty() && coming.contains(&(name.clone(), topic.clone(), partition)) {
+            if is_held
+                || !in_flight.is_empty() && in_flight.contains(&(name.clone(), topic.clone(), partition))
+            {
                 let group = name.clone();
                 records.push(Record::Offset { group, topic, partition, committed: None });
             }
@@ -430,9 +432,9 @@ impl Coordinator {
     pub(super) fn partitions(&self, name: &Name) -> BTreeSet<(String, PartitionIndex)> {
         let held = self.groups.get(name).into_iter().flat_map(|group| group.offsets.iter());
         let held = held.map(|(topic, partition, _)| (topic.to_owned(), partition));
-        let coming = self.out.journal.unsettled_of(name).filter_map(Record::offset_place);
-        let coming = coming.chain(self.pending.of(name).cloned());
-        held.chain(coming.map(|(_, topic, partition)| (topic, partition))).collect()
+        let in_flight = self.out.journal.unsettled_of(name).filter_map(Record::offset_place);
+        let in_flight = in_flight.chain(self.pending.of(name).cloned());
+        held.chain(in_flight.map(|(_, topic, partition)| (topic, partition))).collect()
     }
 
     /// Appends records, if there are any. `then` runs in either case.

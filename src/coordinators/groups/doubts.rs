@@ -24,26 +24,26 @@ const AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 impl Coordinator {
     /// Marks an offset whose value in the log may differ from the one reported to members.
-    pub(super) fn doubt(&mut self, now: Now, place: OffsetPlace) {
-        self.doubts.insert(place);
+    pub(super) fn doubt(&mut self, now: Now, key: OffsetPlace) {
+        self.doubts.insert(key);
         self.out.timers.set_once(Timer::Doubts, now.mono + AGAIN_AFTER);
     }
 
     /// Logs the reported value of every offset that is marked as uncertain.
     pub(super) fn settle_doubts(&mut self, now: Now) {
-        let coming = self.out.journal.unsettled().filter_map(Record::offset_place);
-        let coming: BTreeSet<OffsetPlace> = coming.collect();
-        for place in core::mem::take(&mut self.doubts) {
-            if coming.contains(&place) || self.pending.has(&place) {
+        let in_flight = self.out.journal.unsettled().filter_map(Record::offset_place);
+        let in_flight: BTreeSet<OffsetPlace> = in_flight.collect();
+        for key in core::mem::take(&mut self.doubts) {
+            if in_flight.contains(&key) || self.pending.has(&key) {
                 // The record would follow the newer, unfinished commit and undo it.
-                self.doubt(now, place);
+                self.doubt(now, key);
                 continue;
             }
-            let (group, topic, partition) = place.clone();
+            let (group, topic, partition) = key.clone();
             let held = self.groups.get(&group).and_then(|group| group.offsets.get(&topic, partition));
             let committed = held.cloned();
             let record = Record::Offset { group, topic, partition, committed };
-            self.write(now, vec![record], Then::Restated(place));
+            self.write(now, vec![record], Then::Restated(key));
         }
     }
 }

@@ -41,38 +41,39 @@ impl Pending {
         if producer.is_none() && self.places.is_empty() {
             return;
         }
-        let (Some(place), Record::Offset { committed, .. }) = (record.offset_place(), record) else { return };
+        let (Some(key), Record::Offset { committed, .. }) = (record.offset_place(), record) else { return };
         let Some((producer, committed)) = producer.zip(committed.clone()) else {
-            self.places.remove(&place);
+            self.places.remove(&key);
             return;
         };
         let of_producer = self.producers.entry(producer).or_default();
-        if of_producer.places.insert(place.clone()) {
-            let bytes = OFFSET_BYTES + place.0.len() + 2 * place.1.len() + committed.metadata.len();
+        if of_producer.places.insert(key.clone()) {
+            let bytes = OFFSET_BYTES + key.0.len() + 2 * key.1.len() + committed.metadata.len();
             of_producer.bytes += bytes;
             self.bytes += bytes;
         }
-        let waiting = self.places.entry(place).or_default();
+        let waiting = self.places.entry(key).or_default();
         waiting.retain(|(other, _)| *other != producer);
         waiting.push((producer, committed));
     }
 
     /// Ends a producer's transaction and returns the offsets that now take effect.
     pub(super) fn end(&mut self, producer: ProducerId, commits: bool) -> Vec<Record> {
-        let OfProducer { places, bytes, .. } = self.producers.remove(&producer).unwrap_or_default();
+        let OfProducer { places: offset_keys, bytes, .. } =
+            self.producers.remove(&producer).unwrap_or_default();
         self.bytes -= bytes;
-        let ended = |place: OffsetPlace| {
-            let waiting = self.places.get_mut(&place)?;
+        let ended = |key: OffsetPlace| {
+            let waiting = self.places.get_mut(&key)?;
             let at = waiting.iter().position(|(other, _)| *other == producer)?;
             let (_, committed) = waiting.remove(at);
             waiting.drain(..if commits { at } else { 0 });
             if waiting.is_empty() {
-                self.places.remove(&place);
+                self.places.remove(&key);
             }
-            let (group, topic, partition) = place;
+            let (group, topic, partition) = key;
             commits.then_some(Record::Offset { group, topic, partition, committed: Some(committed) })
         };
-        places.into_iter().filter_map(ended).collect()
+        offset_keys.into_iter().filter_map(ended).collect()
     }
 
     /// Records the enrolment under which a producer's latest offsets were committed.
@@ -85,24 +86,24 @@ impl Pending {
         self.bytes
     }
 
-    pub(super) fn has(&self, place: &OffsetPlace) -> bool {
-        self.places.contains_key(place)
+    pub(super) fn has(&self, key: &OffsetPlace) -> bool {
+        self.places.contains_key(key)
     }
 
     /// Returns the keys of a group's pending offsets.
     pub(super) fn of(&self, group: &Name) -> impl Iterator<Item = &OffsetPlace> {
         let first = (group.clone(), String::new(), PartitionIndex(0));
-        self.places.range(first..).map(|(place, _)| place).take_while(move |(of, ..)| of == group)
+        self.places.range(first..).map(|(key, _)| key).take_while(move |(of, ..)| of == group)
     }
 
     /// Returns the latest pending offset for each partition of a group, with its topic.
     pub(super) fn last_of(&self, group: &Name) -> impl Iterator<Item = (&str, &Committed)> {
-        self.of(group).filter_map(|place| Some((place.1.as_str(), &self.places.get(place)?.last()?.1)))
+        self.of(group).filter_map(|key| Some((key.1.as_str(), &self.places.get(key)?.last()?.1)))
     }
 
     /// Returns the latest pending offset for each group and partition.
     pub(super) fn last(&self) -> impl Iterator<Item = (&OffsetPlace, &Committed)> {
-        self.places.iter().filter_map(|(place, waiting)| Some((place, &waiting.last()?.1)))
+        self.places.iter().filter_map(|(key, waiting)| Some((key, &waiting.last()?.1)))
     }
 }
 
@@ -121,15 +122,17 @@ impl Coordinator {
     /// Marks those of a group's offsets that a transaction may still overwrite. A consumer that resumed from them would read records twice.
     pub(super) fn note_unstable(&self, group: &str, topics: &mut [TopicOffsets]) {
         let group = Name::from(group);
-        let coming = self.out.journal.unsettled_in_transactions().filter(|record| *record.group() == group);
-        let places = coming.filter_map(Record::offset_place).chain(self.pending.of(&group).cloned());
+        let in_flight =
+            self.out.journal.unsettled_in_transactions().filter(|record| *record.group() == group);
+        let offset_keys = in_flight.filter_map(Record::offset_place).chain(self.pending.of(&group).cloned());
         let mut unstable: BTreeMap<String, BTreeSet<PartitionIndex>> = BTreeMap::new();
-        for (_, topic, partition) in places {
+        for (_, topic, partition) in offset_keys {
             unstable.entry(topic).or_default().insert(partition);
         }
-        for TopicOffsets { topic, partitions, unstable: told } in topics {
+        for TopicOffsets { topic, partitions, unstable: reported } in topics {
             let Some(unstable) = unstable.get(topic) else { continue };
-            told.extend(partitions.iter().map(|(index, _)| *index).filter(|index| unstable.contains(index)));
+            reported
+                .extend(partitions.iter().map(|(index, _)| *index).filter(|index| unstable.contains(index)));
         }
     }
 }

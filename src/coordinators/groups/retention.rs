@@ -56,7 +56,7 @@ impl Coordinator {
     /// Continues the current pass or starts a new one.
     pub(super) fn sweep(&mut self, now: Now) {
         let start = self.sweep.last.take().map_or(Bound::Unbounded, Bound::Excluded);
-        let mut looked_at = 0;
+        let mut scanned = 0;
         let mut expired = Vec::new();
         for (name, group) in self.groups.range::<Name, _>((start, Bound::Unbounded)) {
             // Skip groups with commits in progress: a tombstone logged after a commit would delete it.
@@ -66,8 +66,8 @@ impl Coordinator {
                     expired.push(records);
                 }
             }
-            looked_at += 1 + group.offsets.iter().count();
-            if looked_at >= OFFSETS_AT_ONCE {
+            scanned += 1 + group.offsets.iter().count();
+            if scanned >= OFFSETS_AT_ONCE {
                 self.sweep.last = Some(name.clone());
                 break;
             }
@@ -85,7 +85,7 @@ impl Coordinator {
     pub(super) fn keep_in_use(&mut self, now: Now, fetch: &FetchOffsets, topics: &dyn Topics) {
         let group = self.groups.get_key_value(fetch.group.as_str());
         let group = group.filter(|(_, group)| group.is_empty() && !group.has_consumers());
-        let (Some(asked), Some((name, group))) = (&fetch.topics, group) else { return };
+        let (Some(requested), Some((name, group))) = (&fetch.topics, group) else { return };
         let retention_ms = i64::try_from(self.settings.offsets_retention.as_millis()).unwrap_or(i64::MAX);
         let is_old = |committed: &Committed| {
             let age_ms = now.wall.get().saturating_sub(committed.at.get());
@@ -94,14 +94,14 @@ impl Coordinator {
         // Do not renew an offset of a different topic with this name. An offset without a topic id, as earlier versions wrote them, belongs
         // to the current topic, because those known to belong to others have been deleted by now.
         let topic_of = |topic: &str, committed: &Committed| {
-            let there = topics.find(topic)?.id;
-            let is_there = committed.topic_id.map_or(!self.may_lack_topics, |id| id == there);
-            is_there.then_some(there)
+            let current = topics.find(topic)?.id;
+            let is_current = committed.topic_id.map_or(!self.may_lack_topics, |id| id == current);
+            is_current.then_some(current)
         };
-        let asked =
-            asked.iter().flat_map(|(topic, partitions)| partitions.iter().map(move |&it| (topic, it)));
+        let requested =
+            requested.iter().flat_map(|(topic, partitions)| partitions.iter().map(move |&it| (topic, it)));
         let mut used: BTreeMap<OffsetPlace, Committed> = BTreeMap::new();
-        for (topic, partition) in asked {
+        for (topic, partition) in requested {
             let committed = group.offsets.get(topic, partition).filter(|held| is_old(held));
             if let Some(committed) = committed
                 && let Some(id) = topic_of(topic, committed)
@@ -114,9 +114,9 @@ impl Coordinator {
             return;
         }
         // A renewal would undo a commit in progress.
-        let coming = self.out.journal.unsettled_of(&fetch.group).filter_map(Record::offset_place);
-        coming.for_each(|place| drop(used.remove(&place)));
-        used.retain(|place, _| !self.pending.has(place));
+        let in_flight = self.out.journal.unsettled_of(&fetch.group).filter_map(Record::offset_place);
+        in_flight.for_each(|key| drop(used.remove(&key)));
+        used.retain(|key, _| !self.pending.has(key));
         let renew = |((group, topic, partition), committed)| {
             let committed = Some(committed);
             Record::Offset { group, topic, partition, committed }

@@ -48,7 +48,7 @@ impl Coordinator {
             records.clear();
         }
         if may_be_stored {
-            records.iter().filter_map(Record::offset_place).for_each(|place| self.doubt(now, place));
+            records.iter().filter_map(Record::offset_place).for_each(|key| self.doubt(now, key));
         }
         match &result {
             Ok(()) => self.apply_all(now, records),
@@ -77,19 +77,19 @@ impl Coordinator {
             let set = |group: &mut Group, _: &mut Context<'_>| {
                 // Even without offsets, the group exists until it is deleted by a client or by the next sweep.
                 group.is_logged |= is_kept;
-                let (mut turned, mut next) = (Vec::new(), Some(record));
+                let (mut changed_topics, mut next) = (Vec::new(), Some(record));
                 while let Some(Record::Offset { topic, partition, committed, .. }) = next {
-                    turned.extend(group.offsets.set(&name, topic, partition, committed));
+                    changed_topics.extend(group.offsets.set(&name, topic, partition, committed));
                     next = records.next_if(is_alike);
                 }
-                turned
+                changed_topics
             };
-            let turned = if is_kept {
+            let changed_topics = if is_kept {
                 self.with_any_group(now, &name, set)
             } else {
                 self.with_group(now, &name, set).unwrap_or_default()
             };
-            turned.iter().for_each(|topic| self.readers.set(topic, &name, is_kept));
+            changed_topics.iter().for_each(|topic| self.readers.set(topic, &name, is_kept));
         }
     }
 
@@ -181,9 +181,9 @@ impl Coordinator {
                     self.put_off(now, change);
                 }
             }
-            Then::Restated(place) => {
+            Then::Restated(key) => {
                 if result.is_err() {
-                    self.doubt(now, place);
+                    self.doubt(now, key);
                 }
             }
         }

@@ -93,7 +93,7 @@ impl Coordinator {
     pub(super) fn walk(&mut self, now: Now, topics: &dyn Topics, left: &mut Allowance) {
         let Some(Walk { news, last }) = self.walks.pop_front() else { return };
         let mut groups = self.next_groups(&news, last.as_ref());
-        let concerned = |group: &Group| match &news {
+        let affected_offsets = |group: &Group| match &news {
             News::Change(pending) => group.offsets.count_of(pending.change().topic()),
             News::Deletions(_) | News::Unknown => group.offsets.count_max(),
             News::Growth { .. } => 0,
@@ -101,7 +101,7 @@ impl Coordinator {
         let mut offsets = 0;
         let has_room = |name: &&Name| {
             let has_room = offsets < OFFSETS_AT_ONCE;
-            offsets += self.groups.get(*name).map_or(0, concerned);
+            offsets += self.groups.get(*name).map_or(0, affected_offsets);
             has_room
         };
         groups.truncate(groups.iter().take_while(has_room).count());
@@ -188,9 +188,9 @@ impl Coordinator {
                 let Some(topics) = topics else { return };
                 for group in groups {
                     let gone = self.offsets_of(group).filter_map(|(topic, committed)| {
-                        let there = topics.find(topic).map(|there| there.id);
+                        let existing = topics.find(topic).map(|existing| existing.id);
                         let is_gone =
-                            there.is_none() || committed.topic_id.is_some_and(|id| there != Some(id));
+                            existing.is_none() || committed.topic_id.is_some_and(|id| existing != Some(id));
                         is_gone.then_some((topic, committed.topic_id))
                     });
                     let gone: BTreeSet<(&str, Option<TopicId>)> = gone.collect();

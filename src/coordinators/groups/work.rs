@@ -41,8 +41,8 @@ impl Busy {
 impl Coordinator {
     /// Returns whether [`work`](Self::work) has anything to do.
     pub fn has_work(&self) -> bool {
-        let is_under_way = !self.walks.is_empty() || !self.commits.is_empty();
-        self.is_late || !self.busy.groups.is_empty() || is_under_way || self.out.journal.is_settling()
+        let is_in_progress = !self.walks.is_empty() || !self.commits.is_empty();
+        self.is_late || !self.busy.groups.is_empty() || is_in_progress || self.out.journal.is_settling()
     }
 
     /// Continues long-running work as far as the allowance permits. `topics` is as for [`handle`](Self::handle).

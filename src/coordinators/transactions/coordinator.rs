@@ -162,8 +162,8 @@ impl Entry {
     /// Merges queued requests that add partitions to the same transaction into the same record.
     fn enrol_others(&mut self, next: &mut Transaction) {
         let mut count = next.partition_count();
-        for asked in self.asked.iter_mut().skip(1) {
-            let Wish::Enrol { holder, topics, only_checks: false } = &asked.wish else { break };
+        for queued in self.asked.iter_mut().skip(1) {
+            let Wish::Enrol { holder, topics, only_checks: false } = &queued.wish else { break };
             count += topics.iter().map(|topic| topic.partitions.len()).sum::<usize>();
             if *holder != next.holder
                 || count > PARTITIONS_MAX
@@ -172,17 +172,17 @@ impl Entry {
                 break;
             }
             next.add(topics);
-            asked.is_granted = true;
+            queued.is_granted = true;
         }
     }
 
     /// Returns when the entry next has work of its own to do.
     fn deadline(&self, now: Mono) -> Option<Mono> {
-        let is_put_off = self.change.is_some() && !self.is_being_written || !self.unsent.is_empty();
+        let awaits_retry = self.change.is_some() && !self.is_being_written || !self.unsent.is_empty();
         let lacks_id = self.is_free() && !self.asked.is_empty();
         let deadlines = [
-            self.asked.front().map(|asked| asked.until),
-            is_put_off.then_some(self.retry.0),
+            self.asked.front().map(|queued| queued.until),
+            awaits_retry.then_some(self.retry.0),
             lacks_id.then_some(now + RETRY_AFTER.0),
             self.completion_due,
             self.over_at.filter(|_| self.is_free()),
@@ -262,8 +262,8 @@ impl Coordinator {
                 Answer::Refused(Code::Unavailable, Some(problem.to_owned()))
             }
             _ => {
-                let asked = Asked { ticket, wish, until: now.mono + PATIENCE, is_granted: false };
-                return self.touch(id).asked.push_back(asked);
+                let queued = Asked { ticket, wish, until: now.mono + PATIENCE, is_granted: false };
+                return self.touch(id).asked.push_back(queued);
             }
         };
         self.answers.push_back((ticket, answer));
@@ -280,16 +280,16 @@ impl Coordinator {
 
     /// Handles the result of an append: committed at `base_offset`, or `None` if it failed or its outcome is unknown.
     pub fn handle_appended(&mut self, now: Now, number: u64, base_offset: Option<Offset>) {
-        for (id, place) in self.in_flight.remove(&number).unwrap_or_default() {
+        for (id, index) in self.in_flight.remove(&number).unwrap_or_default() {
             let Some(entry) = self.ids.get_mut(&id) else { continue };
             entry.is_being_written = false;
             if let Some(offset) = base_offset {
                 let logged =
-                    entry.change.take().flatten().map(|transaction| (transaction, offset.plus(place)));
+                    entry.change.take().flatten().map(|transaction| (transaction, offset.plus(index)));
                 entry.set_logged(now, logged);
-                while let Some(asked) = entry.asked.pop_front_if(|asked| asked.is_granted) {
+                while let Some(queued) = entry.asked.pop_front_if(|queued| queued.is_granted) {
                     self.answers
-                        .push_back((asked.ticket, entry.granted(now.wall, &id, self.epoch, &asked.wish)));
+                        .push_back((queued.ticket, entry.granted(now.wall, &id, self.epoch, &queued.wish)));
                 }
             } else {
                 entry.put_off(now.mono);
@@ -386,8 +386,8 @@ impl Coordinator {
             entry.asked.pop_front();
         }
         let code = if entry.unmarked.is_empty() { Code::Unavailable } else { Code::Busy };
-        while let Some(asked) = entry.asked.pop_front_if(|asked| asked.until <= now.mono) {
-            self.answers.push_back((asked.ticket, code.into()));
+        while let Some(queued) = entry.asked.pop_front_if(|queued| queued.until <= now.mono) {
+            self.answers.push_back((queued.ticket, code.into()));
         }
     }
 
@@ -446,7 +446,7 @@ impl Coordinator {
     /// Closes the coordinator because another one takes over. Returns the responses for all waiting requests.
     pub fn close(self) -> impl Iterator<Item = (Ticket, Answer)> {
         let waiting = self.ids.into_values().flat_map(|entry| entry.asked);
-        self.answers.into_iter().chain(waiting.map(|asked| (asked.ticket, Code::NotLeader.into())))
+        self.answers.into_iter().chain(waiting.map(|queued| (queued.ticket, Code::NotLeader.into())))
     }
 
     /// Returns the entry of an id, creating it if necessary, and marks it as having work to do.

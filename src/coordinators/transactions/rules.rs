@@ -98,9 +98,9 @@ fn check_holder(known: &Transaction, holder: Incarnation) -> Result<(), Code> {
     if holder == known.holder && holder.epoch != LAST_EPOCH {
         return Ok(());
     }
-    let was_its = holder.producer == known.holder.producer
+    let is_same_producer = holder.producer == known.holder.producer
         || known.before.is_some_and(|before| before.producer == holder.producer);
-    Err(if was_its { Code::Fenced } else { Code::UnknownProducer })
+    Err(if is_same_producer { Code::Fenced } else { Code::UnknownProducer })
 }
 
 /// Grants the request with state `next`, using a new producer id if the epochs are exhausted.

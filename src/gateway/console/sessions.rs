@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::passwords::Slot;
 
 /// The lifetime of a session.
-const KNOWN_FOR: Duration = Duration::from_hours(12);
+const SESSION_LIFETIME: Duration = Duration::from_hours(12);
 /// Maximum number of sessions. Beyond it, the oldest is evicted.
 const SESSIONS_MAX: usize = 1_000;
 /// Maximum number of sessions per user.
@@ -62,15 +62,15 @@ impl Sessions {
         let own = open.sessions.values().filter(|session| session.user == user);
         let has_many = own.count() >= SESSIONS_EACH;
         if has_many || open.sessions.len() >= SESSIONS_MAX {
-            let those = open.sessions.iter().filter(|(_, session)| !has_many || session.user == user);
-            let oldest = those.min_by_key(|(_, session)| session.until);
+            let candidates = open.sessions.iter().filter(|(_, session)| !has_many || session.user == user);
+            let oldest = candidates.min_by_key(|(_, session)| session.until);
             if let Some(oldest) = oldest.map(|(token, _)| token.clone()) {
                 open.sessions.remove(&oldest);
             }
         }
         let token = open.tokens.draw();
-        open.sessions.insert(token.clone(), Session { user, password, until: now + KNOWN_FOR });
-        self.cookie(&token, KNOWN_FOR, is_encrypted)
+        open.sessions.insert(token.clone(), Session { user, password, until: now + SESSION_LIFETIME });
+        self.cookie(&token, SESSION_LIFETIME, is_encrypted)
     }
 
     /// Returns the session for the cookie in these headers, if any.
@@ -88,8 +88,8 @@ impl Sessions {
     }
 
     /// Formats the cookie. Without a path, browsers send it to everything under the console's location, even behind a proxy that moves it.
-    fn cookie(&self, token: &str, known_for: Duration, is_encrypted: bool) -> String {
-        let (name, seconds) = (&self.cookie, known_for.as_secs());
+    fn cookie(&self, token: &str, lifetime: Duration, is_encrypted: bool) -> String {
+        let (name, seconds) = (&self.cookie, lifetime.as_secs());
         let secure = if is_encrypted { "; Secure" } else { "" };
         format!("{name}={token}; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}")
     }
@@ -129,7 +129,7 @@ mod tests {
         let (ann, bob) = (sent(&cookie), begin(&sessions, now, "bob"));
         let user = |now, headers| sessions.find(now, headers).map(|session| session.user);
         assert_eq!((user(now, &ann), user(now, &bob)), (Some("ann".into()), Some("bob".into())));
-        assert_eq!(user(now + KNOWN_FOR, &ann), None);
+        assert_eq!(user(now + SESSION_LIFETIME, &ann), None);
         assert!(sessions.end(&ann).contains("Max-Age=0"));
         assert_eq!((user(now, &ann), user(now, &bob)), (None, Some("bob".into())));
         assert_eq!(user(now, &HeaderMap::new()), None);

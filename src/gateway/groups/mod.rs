@@ -87,9 +87,9 @@ pub(super) async fn explain(
     live::answer(app, by, watching, move |caller| {
         let group = group.clone();
         async move {
-            let standing = look(caller.broker.client().await?, &group).await?;
-            let findings = findings(&standing, TimestampMs(now_ms()));
-            Ok(ExplanationDocument::new(&standing, findings))
+            let state = look(caller.broker.client().await?, &group).await?;
+            let findings = findings(&state, TimestampMs(now_ms()));
+            Ok(ExplanationDocument::new(&state, findings))
         }
     })
     .await

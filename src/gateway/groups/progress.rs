@@ -102,7 +102,7 @@ pub(crate) async fn committed(
     watching: Watching,
 ) -> Result<Response, Problem> {
     // A client that watches only displays the offsets, so it does not count as a reader.
-    let reads_on = !watching.0;
+    let is_reader = !watching.0;
     live::answer(app, by, watching, move |caller| {
         let (topic, group) = (topic.clone(), group.clone());
         async move {
@@ -110,7 +110,7 @@ pub(crate) async fn committed(
             client.topic(&topic).await?;
             let offsets = client.committed_offsets(&group).await?.into_iter();
             let offsets: Vec<GroupOffset> = offsets.filter(|offset| offset.topic == topic).collect();
-            if reads_on {
+            if is_reader {
                 let partitions = offsets.iter().map(|offset| offset.partition);
                 Reader::of(group).reads(client, &topic, partitions);
             }

@@ -165,9 +165,9 @@ impl Records {
         {
             return Err(Problem::invalid("a body is one record or \"messages\", not both"));
         }
-        let records = messages.into_iter().enumerate().map(|(place, record)| {
+        let records = messages.into_iter().enumerate().map(|(index, record)| {
             let record = object::<Record<'_>>(record.get().as_bytes()).and_then(Record::read);
-            record.map_err(|problem| problem.within(&format!("messages[{place}]")))
+            record.map_err(|problem| problem.within(&format!("messages[{index}]")))
         });
         Self::many(records.collect::<Result<_, _>>()?)
     }
@@ -179,9 +179,9 @@ impl Records {
     pub(super) fn from_lines(body: &[u8]) -> Result<Self, Problem> {
         let lines = body.split(|&byte| byte == b'\n').enumerate();
         let lines = lines.filter(|(_, line)| !line.trim_ascii().is_empty()).take(RECORDS_TAKEN);
-        let records = lines.map(|(place, line)| {
+        let records = lines.map(|(index, line)| {
             let record = object::<Record<'_>>(line).and_then(Record::read);
-            record.map_err(|problem| problem.within(&format!("line {}", place + 1)))
+            record.map_err(|problem| problem.within(&format!("line {}", index + 1)))
         });
         Self::many(records.collect::<Result<_, _>>()?)
     }

@@ -59,7 +59,7 @@ impl Selection {
             places_behind(event).ok_or_else(wrong)
         });
         let from = match (offset, time, after.transpose()?) {
-            (None, None, Some(places)) => From::After(places),
+            (None, None, Some(positions)) => From::After(positions),
             (start, None, None) | (None, start, None) => From::Everywhere(start.unwrap_or(otherwise)),
             _ => return Err(Problem::invalid("give one of offset, time_ms and after")),
         };
@@ -131,14 +131,14 @@ impl Selection {
         metadata.truncate(1);
         metadata[0].partitions.retain(|partition| wanted.contains(&partition.index.get()));
         let ends = client.ends(&metadata).await?;
-        let mut places = BTreeMap::new();
+        let mut positions = BTreeMap::new();
         for index in wanted.into_iter().map(PartitionIndex) {
             let Some(mut ends) = ends.get(&PartitionId::new(id, index)).copied() else {
                 return Err(Problem::unavailable(unknown_ends(topic, index)));
             };
             let next = match &self.from {
-                From::After(places) => {
-                    let next = places.get(&index.get()).copied().unwrap_or_default();
+                From::After(positions) => {
+                    let next = positions.get(&index.get()).copied().unwrap_or_default();
                     Offset(next).max(ends.start).min(ends.stored_end)
                 }
                 From::Everywhere(Start::Beginning) => ends.start,
@@ -156,9 +156,9 @@ impl Selection {
                 }
             };
             check(topic, index, next, ends.start..=ends.stored_end)?;
-            places.insert(index, Reading { next, end: ends.end.max(next) });
+            positions.insert(index, Reading { next, end: ends.end.max(next) });
         }
-        Ok(places)
+        Ok(positions)
     }
 }
 
@@ -166,24 +166,24 @@ impl Selection {
 ///
 /// # Errors
 /// Returns an error if there are too many.
-pub(super) fn check_few(places: &BTreeMap<PartitionIndex, Reading>) -> Result<(), Problem> {
-    if places.len() <= NAMED_MAX {
+pub(super) fn check_few(positions: &BTreeMap<PartitionIndex, Reading>) -> Result<(), Problem> {
+    if positions.len() <= NAMED_MAX {
         return Ok(());
     }
     let detail = format!(
         "a stream of events has at most {NAMED_MAX} partitions, not {}: name some, as in partition=0,1,2",
-        places.len()
+        positions.len()
     );
     Err(Problem::invalid(detail))
 }
 
 /// Parses an event id into the next offset of each partition.
 fn places_behind(event: &str) -> Option<BTreeMap<u32, i64>> {
-    let place = |place: &str| {
-        let (partition, offset) = place.split_once(':')?;
+    let position = |position: &str| {
+        let (partition, offset) = position.split_once(':')?;
         Some((partition.parse().ok()?, offset.parse().ok()?))
     };
-    event.split(',').map(place).collect()
+    event.split(',').map(position).collect()
 }
 
 /// Checks that the next offset is within the partition or just past its last record.
@@ -197,11 +197,11 @@ fn check(
         return Ok(());
     }
     let (start, end) = stored.into_inner();
-    let words = if next < start { "is no longer stored" } else { "is not there yet" };
+    let problem = if next < start { "is no longer stored" } else { "is not there yet" };
     Err(Problem::new(
         StatusCode::RANGE_NOT_SATISFIABLE,
         "offset_out_of_range",
-        format!("offset {next} of {topic}/{index} {words}: it has {start} to {end}"),
+        format!("offset {next} of {topic}/{index} {problem}: it has {start} to {end}"),
     ))
 }
 
@@ -240,7 +240,7 @@ mod tests {
                 && from("offset=soon").is_err()
                 && from("time_ms=-7").is_err()
         );
-        let after = |places: &[(u32, i64)]| Ok(From::After(places.iter().copied().collect()));
+        let after = |positions: &[(u32, i64)]| Ok(From::After(positions.iter().copied().collect()));
         assert_eq!(from("after=0:13,7:40"), after(&[(0, 13), (7, 40)]));
         assert!(from("after=0:13&offset=7").is_err() && from("after=x").is_err() && from("after=").is_err());
         assert_eq!(selection("partition=3,1").unwrap().partitions, Some(vec![3, 1]));

@@ -43,24 +43,24 @@ pub(crate) const HEADERS: &[Parameter] = &[Parameter {
 
 answers! {
     /// The position of a stored record.
-    struct PlaceDocument {
+    struct RecordPositionDocument {
         partition: u32,
         /// Null where the broker no longer knows it.
         offset: Option<i64>,
     }
 
     /// The positions of the stored records, in the order in which they were sent.
-    struct PlacesDocument {
-        messages: Vec<PlaceDocument>,
+    struct RecordPositionsDocument {
+        messages: Vec<RecordPositionDocument>,
     }
 }
 
 /// Returns the response schema for one record and for several.
 pub(crate) fn places_schema() -> Value {
-    json!({ "oneOf": [PlaceDocument::schema(), PlacesDocument::schema()] })
+    json!({ "oneOf": [RecordPositionDocument::schema(), RecordPositionsDocument::schema()] })
 }
 
-impl PlaceDocument {
+impl RecordPositionDocument {
     fn new(delivered: &Delivered) -> Self {
         Self { partition: delivered.partition.get(), offset: delivered.offset.map(|offset| offset.get()) }
     }
@@ -118,9 +118,9 @@ pub(crate) async fn produce(
             // Another client may have added the partition.
             known = common.refreshed_topic(&topic).await?;
         }
-        let way = caller.ways.choose(traffic::now(), &topic, body.bytes.len(), &caller.broker);
-        let (client, producers) = match &way {
-            Some(way) => (way.client(common, &topic, &known).await?, &way.producers),
+        let connection = caller.ways.choose(traffic::now(), &topic, body.bytes.len(), &caller.broker);
+        let (client, producers) = match &connection {
+            Some(connection) => (connection.client(common, &topic, &known).await?, &connection.producers),
             None => (common, &caller.producers),
         };
         let Some(name) = once else {
@@ -135,9 +135,10 @@ pub(crate) async fn produce(
         let name = name_of(name, caller.user.as_deref());
         match app.once.produce(clients, &topic, &name, fingerprint, records.as_mut_slice()).await? {
             Answered::Now(outcomes) => answer(&records, &outcomes),
-            Answered::Before(places) => {
-                let places = places.iter().map(|&(partition, offset)| PlaceDocument { partition, offset });
-                Ok(([("idempotency-replayed", "true")], stored(&records, places)).into_response())
+            Answered::Before(positions) => {
+                let positions =
+                    positions.iter().map(|&(partition, offset)| RecordPositionDocument { partition, offset });
+                Ok(([("idempotency-replayed", "true")], stored(&records, positions)).into_response())
             }
         }
     });
@@ -164,12 +165,12 @@ fn is_of_no_topic(outcome: &Result<Delivered, ClientError>) -> bool {
 }
 
 /// Builds the success response: one position for one record, a list for a list.
-fn stored(records: &Records, mut places: impl Iterator<Item = PlaceDocument>) -> Response {
-    match (records, places.next()) {
-        (Records::One(_), Some(place)) => json_with(StatusCode::CREATED, &place),
+fn stored(records: &Records, mut positions: impl Iterator<Item = RecordPositionDocument>) -> Response {
+    match (records, positions.next()) {
+        (Records::One(_), Some(position)) => json_with(StatusCode::CREATED, &position),
         (_, first) => {
-            let messages = first.into_iter().chain(places).collect();
-            json_with(StatusCode::CREATED, &PlacesDocument { messages })
+            let messages = first.into_iter().chain(positions).collect();
+            json_with(StatusCode::CREATED, &RecordPositionsDocument { messages })
         }
     }
 }
@@ -177,14 +178,14 @@ fn stored(records: &Records, mut places: impl Iterator<Item = PlaceDocument>) ->
 /// Returns the positions of all records, or the first error together with each record's outcome.
 fn answer(records: &Records, outcomes: &[Result<Delivered, ClientError>]) -> Result<Response, Problem> {
     let Some(error) = outcomes.iter().find_map(|outcome| outcome.as_ref().err()) else {
-        return Ok(stored(records, outcomes.iter().flatten().map(PlaceDocument::new)));
+        return Ok(stored(records, outcomes.iter().flatten().map(RecordPositionDocument::new)));
     };
     let problem = Problem::from(error.clone());
     if matches!(records, Records::One(_)) {
         return Err(problem);
     }
     let each = outcomes.iter().map(|outcome| match outcome {
-        Ok(delivered) => json!(PlaceDocument::new(delivered)),
+        Ok(delivered) => json!(RecordPositionDocument::new(delivered)),
         Err(error) => Problem::from(error.clone()).brief(),
     });
     Err(problem.with("messages", Value::Array(each.collect())))

@@ -14,11 +14,11 @@ use crate::traffic;
 /// Maximum record size, subject to the broker's own limit.
 const RECORD_BYTES_MAX: usize = 15 * 1024 * 1024;
 /// The delivery timeout, shorter than the usual response timeouts of clients and proxies.
-const DELIVERED_WITHIN: Duration = Duration::from_secs(20);
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum number of idle producers kept for later requests.
 const IDLE_MAX: usize = 64;
 /// Maximum age of a producer. A partition forgets a producer after many newer ones, and then rejects its next batch.
-const USED_FOR: Duration = Duration::from_secs(600);
+const AGE_MAX: Duration = Duration::from_secs(600);
 
 /// The idle producers.
 #[derive(Debug, Default)]
@@ -45,7 +45,7 @@ impl Producers {
     fn take(&self) -> Option<(Instant, Producer)> {
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         let now = traffic::now();
-        idle.retain(|&(since, _)| now - since < USED_FOR);
+        idle.retain(|&(since, _)| now - since < AGE_MAX);
         idle.pop()
     }
 
@@ -61,7 +61,7 @@ impl Producers {
 pub(super) fn config() -> ProducerConfig {
     ProducerConfig {
         record_bytes_max: RECORD_BYTES_MAX,
-        delivery_timeout: DELIVERED_WITHIN,
+        delivery_timeout: DELIVERY_TIMEOUT,
         ..ProducerConfig::default()
     }
 }

@@ -36,7 +36,7 @@ const BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Maximum wait for new records.
 const WAIT_MS_MAX: u64 = 30_000;
 /// Maximum time spent scanning existing records.
-const SCAN_WITHIN: Duration = Duration::from_secs(5);
+const SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The query parameters for reading and streaming.
 pub(crate) const READ: &[Parameter] = &[
@@ -185,14 +185,14 @@ async fn give(
     let (filter, limits) = (Filter::of(query), Limits::of(query)?);
     if watching {
         let behind = headers.get("last-event-id").and_then(|id| Selection::behind(id.to_str().ok()?));
-        let was_here = behind.is_some();
+        let is_resuming = behind.is_some();
         let selection = match behind {
             Some(behind) => behind.and_added(query),
             None => or_committed(Selection::of(query, Start::End)?),
         };
         let watched = watch(&app, caller, topic, reader, selection, filter).await;
         return watched.or_else(|problem| {
-            if was_here && problem.is_passing() { Ok(come_again(&problem)) } else { Err(problem) }
+            if is_resuming && problem.is_passing() { Ok(come_again(&problem)) } else { Err(problem) }
         });
     }
     let selection = or_committed(Selection::of(query, Start::Beginning)?);
@@ -202,13 +202,13 @@ async fn give(
         reader.reads(client, &topic, places.keys().copied());
     }
     // This reservation lasts until the response is complete; the response then gets its own.
-    let mut place = app.answer_room.place();
+    let mut reservation = app.answer_room.place();
     let mut messages = Vec::new();
     let next = if limits.wait.is_zero() && places.values().all(|reading| reading.next == reading.end) {
         places
     } else {
         let mut scan = Scan::begin(client, &topic, places).await?;
-        messages = gather(&app, &mut scan, &filter, limits, &mut place).await?;
+        messages = gather(&app, &mut scan, &filter, limits, &mut reservation).await?;
         scan.places().clone()
     };
     let next = next.iter().map(|(partition, reading)| PositionDocument {
@@ -226,7 +226,7 @@ async fn gather(
     scan: &mut Scan,
     filter: &Filter,
     limits: Limits,
-    place: &mut Place,
+    reservation: &mut Place,
 ) -> Result<Vec<Box<RawValue>>, Problem> {
     let began = traffic::now();
     let mut closing = app.closing.clone();
@@ -246,8 +246,8 @@ async fn gather(
             let text = to_raw_value(&RecordDocument::new(&record)).expect("documents have text for keys");
             bytes += text.get().len() + 1;
             if taken.is_empty() {
-                place.extend(bytes)?;
-            } else if bytes > BYTES_MAX || place.extend(bytes).is_err() {
+                reservation.extend(bytes)?;
+            } else if bytes > BYTES_MAX || reservation.extend(bytes).is_err() {
                 scan.give_back(&record);
                 return Ok(taken);
             }
@@ -273,7 +273,7 @@ const fn around(partitions: usize) -> usize {
 /// Returns the deadline for the next records: existing ones are scanned, and new ones are awaited for the requested time.
 fn deadline(began: Instant, is_behind: bool, has_none: bool, wait: Duration) -> Instant {
     match (is_behind, has_none) {
-        (true, _) => began + SCAN_WITHIN.max(wait),
+        (true, _) => began + SCAN_TIMEOUT.max(wait),
         (false, true) => began + wait,
         (false, false) => began,
     }
@@ -301,8 +301,8 @@ mod tests {
             let mut scan =
                 Scan::begin(client, TOPIC, selection.find(client, TOPIC).await.unwrap()).await.unwrap();
             let (filter, limits) = (Filter::of(&query), Limits::of(&query).unwrap());
-            let mut place = stand.app.answer_room.place();
-            found.extend(gather(&stand.app, &mut scan, &filter, limits, &mut place).await.unwrap());
+            let mut reservation = stand.app.answer_room.place();
+            found.extend(gather(&stand.app, &mut scan, &filter, limits, &mut reservation).await.unwrap());
         };
         let held = allocation_counter::measure(|| stand.runtime.block_on(find));
         assert_eq!(found.len(), FOUND);
@@ -327,7 +327,7 @@ mod tests {
     #[test]
     fn only_who_has_nothing_waits_for_what_is_to_come() {
         let (began, wait) = (traffic::now(), Duration::from_secs(1));
-        assert_eq!(deadline(began, true, true, wait), began + SCAN_WITHIN);
+        assert_eq!(deadline(began, true, true, wait), began + SCAN_TIMEOUT);
         assert_eq!(deadline(began, false, true, wait), began + wait);
         assert_eq!(deadline(began, false, false, wait), began);
     }

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use crate::traffic;
 
 /// How often the coordinator is notified while a client reads.
-const TOLD_EVERY: Duration = Duration::from_secs(60);
+const NOTIFY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A client that reads a topic for a group.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ impl Reader {
         partitions: impl Iterator<Item = PartitionIndex>,
     ) {
         let now = traffic::now();
-        if self.told.is_some_and(|told| now < told + TOLD_EVERY) {
+        if self.told.is_some_and(|notified_at| now < notified_at + NOTIFY_INTERVAL) {
             return;
         }
         self.told = Some(now);

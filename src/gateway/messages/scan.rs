@@ -16,7 +16,7 @@ use crate::problem::Problem;
 const PREFETCH_BYTES_MAX: u32 = 1024 * 1024;
 
 /// If expected records do not arrive within this time, check whether the consumer has skipped them.
-const PASSED_OVER_WITHIN: Duration = Duration::from_millis(100);
+const SKIP_CHECK_AFTER: Duration = Duration::from_millis(100);
 
 /// A consumer of some partitions of a topic.
 #[derive(Debug)]
@@ -68,7 +68,7 @@ impl Scan {
             if !self.is_behind() {
                 break self.consumer.next().await?;
             }
-            if let Ok(fetched) = timeout(PASSED_OVER_WITHIN, self.consumer.next()).await {
+            if let Ok(fetched) = timeout(SKIP_CHECK_AFTER, self.consumer.next()).await {
                 break fetched?;
             }
             if self.pass_over() {
@@ -81,8 +81,8 @@ impl Scan {
                     let position = self.consumer.position(&self.topic, last.partition);
                     let next = position.map_or(last.offset.plus(1), |position| position.offset);
                     // The partition may be new. The replica that was read may report a lower end than the leader did.
-                    let told = self.places.get(&last.partition).map_or(next, |reading| reading.end);
-                    let end = high_watermark.max(told).max(next);
+                    let known_end = self.places.get(&last.partition).map_or(next, |reading| reading.end);
+                    let end = high_watermark.max(known_end).max(next);
                     self.places.insert(last.partition, Reading { next, end });
                 }
                 Ok(records)

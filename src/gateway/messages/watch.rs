@@ -20,9 +20,9 @@ use crate::problem::Problem;
 use crate::{App, traffic};
 
 /// A partition that lost its leader has a new one by then, unless this node is isolated.
-const LED_AGAIN_WITHIN: Duration = Duration::from_secs(1);
+const ELECTION_GRACE: Duration = Duration::from_secs(1);
 /// A client that accepts no event for this long is stalled. Only the events already sent to it stay in memory.
-const STANDS_STILL_AFTER: Duration = Duration::from_secs(1);
+const STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The topic being streamed.
 struct Followed {
@@ -34,13 +34,13 @@ struct Followed {
 }
 
 /// The outcome of sending fetched records.
-enum Given {
+enum SendOutcome {
     /// All matching records were sent or queued.
     All,
     /// The client has stalled. The remaining records must be read again.
     Part,
     /// The client is gone.
-    Nobody,
+    Disconnected,
 }
 
 /// Streams records from `selection` until the client disconnects.
@@ -84,24 +84,24 @@ async fn send(
     filter: Filter,
 ) {
     // Send this immediately, so that the client knows it is connected.
-    let mut is_there = events.stand_at(&place(&scan, None)).await;
-    let mut told = traffic::now();
-    while is_there {
+    let mut is_connected = events.stand_at(&place(&scan, None)).await;
+    let mut last_sent = traffic::now();
+    while is_connected {
         if let Some(reader) = &mut reader {
             reader.reads(&followed.client, &followed.topic.name, scan.places().keys().copied());
         }
         let fetched = tokio::select! {
-            fetched = timeout_at(told + SILENT_AT_MOST, scan.next()) => fetched,
+            fetched = timeout_at(last_sent + SILENT_AT_MOST, scan.next()) => fetched,
             () = events.ended() => return,
         };
         match fetched {
-            Ok(Ok(records)) => match give(&mut events, &mut scan, records, &filter, &mut told).await {
-                Given::All => {}
-                Given::Part => {
+            Ok(Ok(records)) => match give(&mut events, &mut scan, records, &filter, &mut last_sent).await {
+                SendOutcome::All => {}
+                SendOutcome::Part => {
                     let Some(again) = wait(&mut events, &followed, scan).await else { return };
-                    (scan, told) = (again, traffic::now());
+                    (scan, last_sent) = (again, traffic::now());
                 }
-                Given::Nobody => return,
+                SendOutcome::Disconnected => return,
             },
             Ok(Err(problem)) => {
                 // The stream ends whether or not the client receives this.
@@ -115,34 +115,34 @@ async fn send(
                     events.fail(&problem).await;
                     return;
                 }
-                is_there = events.stand_at(&id).await;
-                told = traffic::now();
+                is_connected = events.stand_at(&id).await;
+                last_sent = traffic::now();
             }
         }
     }
 }
 
-/// Sends the matching records. `told` is the time of the last event.
+/// Sends the matching records. `last_sent` is the time of the last event.
 async fn give(
     events: &mut Events,
     scan: &mut Scan,
     records: Vec<Record>,
     filter: &Filter,
-    told: &mut Instant,
-) -> Given {
+    last_sent: &mut Instant,
+) -> SendOutcome {
     for record in records.iter().filter(|record| filter.takes(record)) {
         let text = serde_json::to_string(&RecordDocument::new(record)).expect("documents have text for keys");
         let id = place(scan, Some(record));
-        match timeout(STANDS_STILL_AFTER, events.send(Some(&id), text)).await {
-            Ok(true) => *told = traffic::now(),
-            Ok(false) => return Given::Nobody,
+        match timeout(STALL_TIMEOUT, events.send(Some(&id), text)).await {
+            Ok(true) => *last_sent = traffic::now(),
+            Ok(false) => return SendOutcome::Disconnected,
             Err(_) => {
                 scan.give_back(record);
-                return Given::Part;
+                return SendOutcome::Part;
             }
         }
     }
-    Given::All
+    SendOutcome::All
 }
 
 /// Releases the fetched data until the client catches up, then resumes. Returns `None` if that is impossible.
@@ -171,7 +171,7 @@ async fn check_leaders(client: &Client, topic: &str, id: &str) -> Result<(), Pro
     if !selection.find(client, topic).await.is_err_and(|problem| problem.is_passing()) {
         return Ok(());
     }
-    sleep(LED_AGAIN_WITHIN).await;
+    sleep(ELECTION_GRACE).await;
     match selection.find(client, topic).await {
         Err(problem) if problem.is_passing() => Err(problem),
         _ => Ok(()),
@@ -228,14 +228,14 @@ mod tests {
                 .await;
                 streams.push(response.unwrap().into_body().into_data_stream());
             }
-            sleep(STANDS_STILL_AFTER).await;
+            sleep(STALL_TIMEOUT).await;
         };
         let mut held = allocation_counter::measure(|| runtime.block_on(follow)).bytes_current;
         let began = traffic::now();
         while held > (FOLLOWERS * RECORD_BYTES) as i64 {
             assert!(traffic::now() - began < Duration::from_secs(20), "they hold {held} bytes");
             let go_on = async {
-                sleep(STANDS_STILL_AFTER).await;
+                sleep(STALL_TIMEOUT).await;
             };
             held += allocation_counter::measure(|| runtime.block_on(go_on)).bytes_current;
         }

@@ -14,11 +14,11 @@ use crate::broker::Broker;
 
 /// The work per second that makes a topic busy. It is far below what makes a partition hot, since other callers may contribute to that.
 const MUCH_WORK: u64 = 256 << 10;
-const COUNTED_FOR: Duration = Duration::from_secs(1);
+const WINDOW: Duration = Duration::from_secs(1);
 /// Maximum number of dedicated connections per caller.
 const WAYS_MAX: usize = 4;
 /// A connection without requests for this long is closed. One whose topic has not been busy for this long can be replaced.
-const KEPT_FOR: Duration = Duration::from_secs(10);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A dedicated connection for the records of one topic.
 #[derive(Debug)]
@@ -84,25 +84,25 @@ impl Ways {
         common: &Broker,
     ) -> Option<Arc<Way>> {
         let mut known = self.lock();
-        let is_much = known.count(now, topic, bytes) >= MUCH_WORK;
+        let is_busy = known.count(now, topic, bytes) >= MUCH_WORK;
         if let Some(open) = known.open.get_mut(topic) {
-            (open.used, open.got_much) = (now, if is_much { now } else { open.got_much });
+            (open.used, open.got_much) = (now, if is_busy { now } else { open.got_much });
             return Some(Arc::clone(&open.way));
         }
-        if is_much && known.open.len() >= WAYS_MAX {
-            known.open.retain(|_, open| !open.is_idle() || now < open.got_much + KEPT_FOR);
+        if is_busy && known.open.len() >= WAYS_MAX {
+            known.open.retain(|_, open| !open.is_idle() || now < open.got_much + IDLE_TIMEOUT);
         }
-        if !is_much || known.open.len() >= WAYS_MAX {
+        if !is_busy || known.open.len() >= WAYS_MAX {
             return None;
         }
-        let way = Arc::new(Way { broker: common.another(), producers: Producers::default() });
-        known.open.insert(topic.to_owned(), Open { way: Arc::clone(&way), used: now, got_much: now });
-        Some(way)
+        let connection = Arc::new(Way { broker: common.another(), producers: Producers::default() });
+        known.open.insert(topic.to_owned(), Open { way: Arc::clone(&connection), used: now, got_much: now });
+        Some(connection)
     }
 
     /// Closes the connections that have been idle for a while.
     pub(crate) fn close_idle(&self, now: Instant) {
-        self.lock().open.retain(|_, open| !open.is_idle() || now < open.used + KEPT_FOR);
+        self.lock().open.retain(|_, open| !open.is_idle() || now < open.used + IDLE_TIMEOUT);
     }
 
     fn lock(&self) -> MutexGuard<'_, Known> {
@@ -113,7 +113,7 @@ impl Ways {
 impl Known {
     /// Adds a request and returns the topic's work in the current second.
     fn count(&mut self, now: Instant, topic: &str, bytes: usize) -> u64 {
-        if self.counted_since.is_none_or(|since| now - since >= COUNTED_FOR) {
+        if self.counted_since.is_none_or(|since| now - since >= WINDOW) {
             self.counted_since = Some(now);
             self.work.clear();
         }
@@ -141,9 +141,9 @@ mod tests {
         let (ways, began) = (Ways::default(), traffic::now());
         let choose = |ms, topic| ways.choose(began + Duration::from_millis(ms), topic, 100, &common());
         assert!((0..100).all(|request| choose(request * 100, "trickle").is_none()));
-        let way = (0..100).find_map(|_| choose(10_000, "rush")).unwrap();
+        let connection = (0..100).find_map(|_| choose(10_000, "rush")).unwrap();
         let later = choose(40_000, "rush").unwrap();
-        assert!(Arc::ptr_eq(&way, &later) && choose(40_000, "trickle").is_none());
+        assert!(Arc::ptr_eq(&connection, &later) && choose(40_000, "trickle").is_none());
     }
 
     #[test]
@@ -153,11 +153,11 @@ mod tests {
         let mut taken: Vec<_> =
             (0..10).filter_map(|topic| choose(Duration::ZERO, &topic.to_string())).collect();
         assert_eq!(taken.len(), WAYS_MAX);
-        assert!(choose(KEPT_FOR, "further").is_none());
+        assert!(choose(IDLE_TIMEOUT, "further").is_none());
         taken.pop();
-        assert!(ways.choose(began + KEPT_FOR, "3", 10, &common()).is_some(), "a trickle is left of it");
-        assert!(choose(KEPT_FOR, "further").is_some());
-        ways.close_idle(began + KEPT_FOR * 2);
+        assert!(ways.choose(began + IDLE_TIMEOUT, "3", 10, &common()).is_some(), "a trickle is left of it");
+        assert!(choose(IDLE_TIMEOUT, "further").is_some());
+        ways.close_idle(began + IDLE_TIMEOUT * 2);
         assert_eq!(ways.lock().open.keys().collect::<Vec<_>>(), ["0", "1", "2"]);
     }
 }

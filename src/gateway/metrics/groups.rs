@@ -14,7 +14,7 @@ use super::exposition::{Exposition, Kind, label};
 
 /// Maximum number of groups with their own series, and of their partitions in total. Clients choose group names.
 const GROUPS_MAX: usize = 1_000;
-const SHARES_MAX: usize = 10_000;
+const GROUP_PARTITIONS_MAX: usize = 10_000;
 /// Maximum number of concurrent requests for group offsets.
 const QUESTIONS_MAX: usize = 64;
 
@@ -39,17 +39,17 @@ pub(super) async fn find(
     let ids: BTreeMap<&str, _> = topics.iter().map(|topic| (topic.name.as_str(), topic.id)).collect();
     let mut shares = Vec::new();
     for groups in listed.chunks(QUESTIONS_MAX) {
-        let mut questions = JoinSet::new();
+        let mut requests = JoinSet::new();
         for group in groups {
             let (client, name) = (client.clone(), group.group.clone());
-            questions.spawn(async move {
+            requests.spawn(async move {
                 let offsets = client.committed_offsets(&name).await;
                 (name, offsets)
             });
         }
-        for (name, offsets) in questions.join_all().await {
+        for (name, offsets) in requests.join_all().await {
             let offsets = offsets?;
-            if shares.len() + offsets.len() > SHARES_MAX {
+            if shares.len() + offsets.len() > GROUP_PARTITIONS_MAX {
                 left_out += 1;
                 continue;
             }
@@ -75,20 +75,20 @@ async fn waiting(
     client: &Client,
     shares: &[(String, Share)],
 ) -> BTreeMap<(String, PartitionIndex, i64), TimestampMs> {
-    let mut places: BTreeMap<(String, PartitionIndex), Unread> = BTreeMap::new();
+    let mut furthest: BTreeMap<(String, PartitionIndex), Unread> = BTreeMap::new();
     for unread in shares.iter().filter_map(|(_, share)| Unread::of(share)) {
-        let place = (unread.topic.clone(), unread.partition);
+        let key = (unread.topic.clone(), unread.partition);
         // The group that is furthest behind matters most.
-        if places.get(&place).is_none_or(|known| known.lag < unread.lag) {
-            places.insert(place, unread);
+        if furthest.get(&key).is_none_or(|known| known.lag < unread.lag) {
+            furthest.insert(key, unread);
         }
     }
-    let found = first_unread(client, places.values().cloned().collect()).await;
-    let told = found.into_iter().filter_map(|(place, since)| {
-        let lag = places.get(&place)?.lag;
-        Some(((place.0, place.1, lag), since))
+    let found = first_unread(client, furthest.values().cloned().collect()).await;
+    let timestamps = found.into_iter().filter_map(|(key, since)| {
+        let lag = furthest.get(&key)?.lag;
+        Some(((key.0, key.1, lag), since))
     });
-    told.collect()
+    timestamps.collect()
 }
 
 /// Writes all group metrics.
@@ -163,16 +163,16 @@ fn write_sums(exposition: &mut Exposition, shares: &[(String, Share)]) {
         Kind::Gauge,
         "Offsets of all partitions of the topic.",
     );
-    for (place, (offsets, _)) in &sums {
-        exposition.sample("kafka_consumergroup_current_offset_sum", &labels(place), offsets);
+    for (key, (offsets, _)) in &sums {
+        exposition.sample("kafka_consumergroup_current_offset_sum", &labels(key), offsets);
     }
     exposition.family(
         "kafka_consumergroup_lag_sum",
         Kind::Gauge,
         "Records of the topic that the group has not read.",
     );
-    for (place, lag) in sums.iter().filter_map(|(place, &(_, lag))| Some((place, lag?))) {
-        exposition.sample("kafka_consumergroup_lag_sum", &labels(place), lag);
+    for (key, lag) in sums.iter().filter_map(|(key, &(_, lag))| Some((key, lag?))) {
+        exposition.sample("kafka_consumergroup_lag_sum", &labels(key), lag);
     }
 }
 
@@ -217,7 +217,7 @@ mod tests {
             "kafka_consumergroup_lag_sum{consumergroup=\"billing\",topic=\"orders\"} 16",
             "ringmain_metrics_groups_left_out 3",
         ] {
-            assert!(text.lines().any(|told| told == line), "{line} is missing in\n{text}");
+            assert!(text.lines().any(|timestamps| timestamps == line), "{line} is missing in\n{text}");
         }
         assert!(
             !text.contains("lag_seconds{consumergroup=\"billing\",partition=\"2\""),

@@ -4,9 +4,9 @@ use ringmain_wire::native::hot::HotResponse;
 
 use super::exposition::{Exposition, Kind, label};
 
-pub(super) fn write(exposition: &mut Exposition, told: &HotResponse) {
+pub(super) fn write(exposition: &mut Exposition, response: &HotResponse) {
     let hot = || {
-        let all = told.shards.iter().flat_map(|shard| &shard.partitions);
+        let all = response.shards.iter().flat_map(|shard| &shard.partitions);
         all.filter_map(|busy| {
             let labels = [label("topic", &busy.topic), label("partition", busy.index)].join(",");
             Some((labels, busy.heat.as_ref()?))

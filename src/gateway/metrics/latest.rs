@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::traffic::now;
 
 /// How long a stale value is served if no newer one is available: two scrapes a minute apart.
-const TOLD_FOR: Duration = Duration::from_secs(2 * 60);
+const STALE_MAX: Duration = Duration::from_secs(2 * 60);
 
 /// The most recently fetched value.
 #[derive(Debug)]
@@ -26,9 +26,9 @@ struct State<T> {
 }
 
 /// Marks the end of a refresh when dropped, even on a panic.
-struct Search<T>(watch::Sender<State<T>>);
+struct RefreshGuard<T>(watch::Sender<State<T>>);
 
-impl<T> Drop for Search<T> {
+impl<T> Drop for RefreshGuard<T> {
     fn drop(&mut self) {
         self.0.send_modify(|state| state.is_sought = false);
     }
@@ -41,19 +41,19 @@ impl<T> Default for Latest<T> {
 }
 
 impl<T: Send + Sync + 'static> Latest<T> {
-    /// Returns the result of `look`, or the previous value if it fails or does not finish by `until`. Concurrent callers share one refresh.
+    /// Returns the result of `refresh`, or the previous value if it fails or does not finish by `until`. Concurrent callers share one refresh.
     pub(super) async fn get(
         &self,
         until: Instant,
-        look: impl Future<Output = Result<T, ClientError>> + Send + 'static,
+        refresh: impl Future<Output = Result<T, ClientError>> + Send + 'static,
     ) -> Option<Arc<T>> {
         if self.0.send_if_modified(|state| !replace(&mut state.is_sought, true)) {
-            let search = Search(self.0.clone());
+            let guard = RefreshGuard(self.0.clone());
             tokio::spawn(async move {
-                match look.await {
+                match refresh.await {
                     Ok(found) => {
                         let found = (now(), Arc::new(found));
-                        search.0.send_modify(|state| state.found = Some(found));
+                        guard.0.send_modify(|state| state.found = Some(found));
                     }
                     Err(error) => tracing::debug!(%error, "metrics report previously fetched values"),
                 }
@@ -62,7 +62,7 @@ impl<T: Send + Sync + 'static> Latest<T> {
         // If the refresh takes longer, the next scrape gets its result.
         drop(timeout_at(until, self.0.subscribe().wait_for(|state| !state.is_sought)).await);
         let (at, found) = self.0.borrow().found.clone()?;
-        (now() - at <= TOLD_FOR).then_some(found)
+        (now() - at <= STALE_MAX).then_some(found)
     }
 }
 
@@ -77,8 +77,8 @@ mod tests {
         let latest = Latest::default();
         let patient = now() + Duration::from_secs(60);
         let (answer, answered) = oneshot::channel();
-        let look = async move { answered.await.map_err(|_| ClientError::Closed) };
-        assert_eq!(latest.get(now(), look).await, None);
+        let refresh = async move { answered.await.map_err(|_| ClientError::Closed) };
+        assert_eq!(latest.get(now(), refresh).await, None);
         assert_eq!(latest.get(now(), async { Ok(7) }).await, None, "it is asked once");
         answer.send(1).unwrap();
         assert_eq!(latest.get(patient, async { Ok(7) }).await, Some(Arc::new(1)));

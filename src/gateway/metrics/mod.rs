@@ -42,7 +42,7 @@ const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 /// Maximum number of concurrent scrapes. With many partitions, each holds megabytes.
 const SCRAPES_MAX: usize = 4;
 /// How long a scrape waits for other nodes.
-const OTHERS_WITHIN: Duration = Duration::from_millis(800);
+const PEERS_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// With this query parameter, only the controller reports topics and groups. Without it, every node reports the same data, so that scraping
 /// one node is enough.
@@ -65,8 +65,8 @@ struct Partitions {
 
 impl Default for Scrapes {
     fn default() -> Self {
-        let turns = Semaphore::new(SCRAPES_MAX);
-        Self { turns, partitions: Latest::default(), groups: Latest::default() }
+        let permits = Semaphore::new(SCRAPES_MAX);
+        Self { turns: permits, partitions: Latest::default(), groups: Latest::default() }
     }
 }
 
@@ -76,9 +76,9 @@ pub(super) async fn scrape(
     By(caller): By,
     uri: Uri,
 ) -> Result<Response, Problem> {
-    let is_once = uri.query().is_some_and(|query| query.split('&').any(|asked| asked == ONCE));
-    let Scrapes { turns, partitions, groups } = &app.scrapes;
-    let _turn = turns.acquire().await;
+    let is_once = uri.query().is_some_and(|query| query.split('&').any(|parameter| parameter == ONCE));
+    let Scrapes { turns: permits, partitions, groups } = &app.scrapes;
+    let _turn = permits.acquire().await;
     // A caller that may not describe the cluster gets no topic or group metrics either.
     let cluster = caller.here.client().await?.describe_cluster().await?;
     let here = app.node.here.client().await?;
@@ -97,11 +97,11 @@ pub(super) async fn scrape(
     let (topics, left_out) = topics::within_room(owners);
     let topics = Arc::new(topics);
     let is_alone = is_alone(&cluster.nodes);
-    let until = now() + if is_alone { ANSWER_WITHIN } else { OTHERS_WITHIN };
-    let look = find_partitions(Arc::clone(&app), Arc::clone(&topics), is_alone);
-    let partitions = partitions.get(until, look).await.unwrap_or_default();
-    let look = find_groups(Arc::clone(&app), Arc::clone(&topics), Arc::clone(&partitions));
-    let groups = groups.get(until, look).await.unwrap_or_default();
+    let until = now() + if is_alone { ANSWER_WITHIN } else { PEERS_TIMEOUT };
+    let lookup = find_partitions(Arc::clone(&app), Arc::clone(&topics), is_alone);
+    let partitions = partitions.get(until, lookup).await.unwrap_or_default();
+    let lookup = find_groups(Arc::clone(&app), Arc::clone(&topics), Arc::clone(&partitions));
+    let groups = groups.get(until, lookup).await.unwrap_or_default();
     let replicas = Replicas::new(&cluster.nodes, &partitions.standings);
     topics::write(&mut exposition, &topics, &replicas, &partitions.ends, left_out);
     groups::write(&mut exposition, &groups, now_ms());

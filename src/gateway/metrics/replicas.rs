@@ -50,14 +50,14 @@ pub(super) const fn is_alone(nodes: &[NodeDescription]) -> bool {
 pub(super) async fn find(client: &Client, topics: &[TopicMetadata]) -> BTreeMap<PartitionId, Standing> {
     let mut standings = BTreeMap::new();
     for topics in topics.chunks(QUESTIONS_MAX) {
-        let mut questions = JoinSet::new();
+        let mut requests = JoinSet::new();
         for topic in topics {
             let (client, name) = (client.clone(), topic.name.clone());
-            questions.spawn(async move { client.describe_replicas(&name).await });
+            requests.spawn(async move { client.describe_replicas(&name).await });
         }
         // Skip topics that were deleted meanwhile.
-        for told in questions.join_all().await.into_iter().flatten() {
-            standings.extend(told.partitions.iter().map(|partition| {
+        for response in requests.join_all().await.into_iter().flatten() {
+            standings.extend(response.partitions.iter().map(|partition| {
                 let leader = Some(partition.leader).filter(|&leader| leader != NO_NODE);
                 let standing = Standing {
                     leader,
@@ -68,7 +68,7 @@ pub(super) async fn find(client: &Client, topics: &[TopicMetadata]) -> BTreeMap<
                         .filter(|replica: &&ReplicaStatus| replica.in_sync)
                         .count(),
                 };
-                (PartitionId::new(told.id, partition.index), standing)
+                (PartitionId::new(response.id, partition.index), standing)
             }));
         }
     }

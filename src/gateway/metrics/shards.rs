@@ -17,7 +17,7 @@ const STANDARD_NAMES: &[(&str, &str)] = &[
 ];
 
 /// For each counter: its name in the broker, its metric name and its help text. Milliseconds are converted to seconds for Prometheus.
-const NUMBERS: &[(&str, &str, &str)] = &[
+const COUNTERS: &[(&str, &str, &str)] = &[
     ("connections", "connections", "Native and Kafka connections that are open, the gateway's included."),
     (
         "connections_limit",
@@ -218,8 +218,8 @@ pub(super) fn write_stats(exposition: &mut Exposition, stats: &StatsResponse) {
     exposition.single("ringmain_shards", Kind::Gauge, "Shards of the node.", stats.shards.len());
     // All shards report the same counters in the same order, followed by those from which `cluster health` names nodes.
     let names = stats.shards.first().into_iter().flat_map(|shard| &shard.counters);
-    for (place, counter) in names.enumerate().filter(|(_, counter)| !names_a_node(counter)) {
-        let known = NUMBERS.iter().find(|(name, ..)| *name == counter.name);
+    for (index, counter) in names.enumerate().filter(|(_, counter)| !names_a_node(counter)) {
+        let known = COUNTERS.iter().find(|(name, ..)| *name == counter.name);
         let (name, help) =
             known.map_or((counter.name.as_str(), "As reported by the broker."), |known| (known.1, known.2));
         let is_in_ms = known.is_some_and(|(name, ..)| name.ends_with("_ms"));
@@ -229,12 +229,14 @@ pub(super) fn write_stats(exposition: &mut Exposition, stats: &StatsResponse) {
             let kind = if name.ends_with("_total") { Kind::Counter } else { Kind::Gauge };
             exposition.family(&name, kind, help);
             for shard in &stats.shards {
-                if let Some(told) = shard.counters.get(place).filter(|told| told.name == counter.name) {
+                if let Some(reported) =
+                    shard.counters.get(index).filter(|reported| reported.name == counter.name)
+                {
                     let labels = label("shard", shard.shard);
                     if is_in_ms {
-                        exposition.sample(&name, &labels, told.value as f64 / 1e3);
+                        exposition.sample(&name, &labels, reported.value as f64 / 1e3);
                     } else {
-                        exposition.sample(&name, &labels, told.value);
+                        exposition.sample(&name, &labels, reported.value);
                     }
                 }
             }
@@ -316,7 +318,7 @@ mod tests {
     fn whatever_health_tells_of_has_a_rule_that_alerts_and_is_documented() {
         let rules = include_str!("../../cli/generate/rules.yaml");
         let page = include_str!("../../../docs/metrics.md");
-        for (name, metric, _) in NUMBERS {
+        for (name, metric, _) in COUNTERS {
             let counters = vec![Counter { name: (*name).to_owned(), value: 1 }];
             let shards = vec![ShardStats { counters, ..ShardStats::default() }];
             let stats = StatsResponse { shards, ..StatsResponse::default() };

@@ -30,14 +30,14 @@ fn standing_alone(partition: &PartitionMetadata) -> Standing {
 
 /// Keeps whole topics, in name order, while they fit the partition limit. Also returns the number of omitted partitions.
 pub(super) fn within_room(mut topics: Vec<TopicMetadata>) -> (Vec<TopicMetadata>, usize) {
-    let mut room = PARTITIONS_MAX;
+    let mut remaining = PARTITIONS_MAX;
     let all: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
     topics.retain(|topic| {
-        let fits = topic.partitions.len() <= room;
-        room -= if fits { topic.partitions.len() } else { 0 };
+        let fits = topic.partitions.len() <= remaining;
+        remaining -= if fits { topic.partitions.len() } else { 0 };
         fits
     });
-    (topics, all - (PARTITIONS_MAX - room))
+    (topics, all - (PARTITIONS_MAX - remaining))
 }
 
 /// Writes topics with the replicas and offsets of their partitions. `left_out` partitions exceeded the limit.

@@ -22,10 +22,10 @@ fn distance(one: &[char], other: &[char]) -> usize {
     for (above, one) in one.iter().enumerate() {
         let mut diagonal = row[0];
         row[0] = above + 1;
-        for (place, other) in other.iter().enumerate() {
+        for (column, other) in other.iter().enumerate() {
             let replaced = diagonal + usize::from(one != other);
-            diagonal = row[place + 1];
-            row[place + 1] = replaced.min(row[place] + 1).min(diagonal + 1);
+            diagonal = row[column + 1];
+            row[column + 1] = replaced.min(row[column] + 1).min(diagonal + 1);
         }
     }
     row[other.len()]

@@ -74,7 +74,7 @@ impl Catalog {
     pub(crate) fn change_layout(&mut self, change: &LayoutChange) -> Vec<PartitionId> {
         self.layout.edition += 1;
         let voters: Vec<NodeId> = self.voters().map(|voter| voter.node).collect();
-        let mut concerned = Vec::new();
+        let mut affected = Vec::new();
         match change {
             &LayoutChange::Admit { node: Some(node), disk, ref site, at } if !self.is_member(node) => {
                 self.members.push(ReplicaId { node, copy: disk });
@@ -99,10 +99,10 @@ impl Catalog {
             }
             &LayoutChange::Forget(node) => self.forget_node(node),
             LayoutChange::Move { moves, throttle, is_planned } => {
-                concerned = moves.iter().filter_map(|wanted| self.send(wanted, *is_planned)).collect();
+                affected = moves.iter().filter_map(|wanted| self.send(wanted, *is_planned)).collect();
                 self.set_throttle(*throttle);
             }
-            LayoutChange::Advance { permitted, done } => concerned = self.advance(permitted, done),
+            LayoutChange::Advance { permitted, done } => affected = self.advance(permitted, done),
             LayoutChange::Rates { node, rates } => {
                 for &(rate, bytes) in rates {
                     match bytes {
@@ -114,9 +114,9 @@ impl Catalog {
             &LayoutChange::Recovered { node, at } => self.layout.recoveries.push(Recovery { node, at }),
         }
         self.layout.voters = spread::voters(&self.racked(), &voters);
-        self.count_copies(&concerned);
+        self.count_copies(&affected);
         self.lift_throttle();
-        concerned
+        affected
     }
 
     fn set_throttle(&mut self, throttle: Option<u64>) {
@@ -168,21 +168,21 @@ impl Catalog {
     }
 
     fn advance(&mut self, permitted: &[Step], done: &[Step]) -> Vec<PartitionId> {
-        let (edition, mut concerned) = (self.layout.edition, Vec::new());
+        let (edition, mut affected) = (self.layout.edition, Vec::new());
         for step in permitted {
             if let Some(placed) = self.placed_mut(step.partition).filter(|placed| placed.lacks_permit(step)) {
                 placed.permit(step.epoch, edition);
-                concerned.push(step.partition);
+                affected.push(step.partition);
             }
         }
         for step in done {
             if let Some(placed) = self.placed_mut(step.partition).filter(|placed| placed.ends_with(step)) {
                 placed.settle(edition);
                 self.layout.moving.remove(&step.partition);
-                concerned.push(step.partition);
+                affected.push(step.partition);
             }
         }
-        concerned
+        affected
     }
 
     fn placed_mut(&mut self, id: PartitionId) -> Option<&mut Placed> {
@@ -190,8 +190,8 @@ impl Catalog {
     }
 
     /// Updates the replication factor of the topics of these partitions. As in Kafka, it is that of the first partition.
-    fn count_copies(&mut self, concerned: &[PartitionId]) {
-        let topics: BTreeSet<TopicId> = concerned.iter().map(|id| id.topic).collect();
+    fn count_copies(&mut self, affected: &[PartitionId]) {
+        let topics: BTreeSet<TopicId> = affected.iter().map(|id| id.topic).collect();
         for id in topics {
             let Some(topic) = self.topics.get_mut(&id) else { continue };
             let copies = |index| topic.places.settled(PartitionIndex(index)).len();

@@ -127,18 +127,18 @@ fn listed(names: impl ExactSizeIterator<Item = String>) -> String {
 /// Decides on a layout change. `outdated` has the nodes that have not reported that they can read layout records.
 pub(crate) fn decide(
     catalog: &Catalog,
-    wish: LayoutChange,
+    requested: LayoutChange,
     outdated: &[NodeId],
 ) -> Result<(Decided, Option<Change>), Refusal> {
-    let change = match wish {
+    let change = match requested {
         LayoutChange::Admit { node, disk, site, at } => admit(catalog, node, disk, &site)?
             .map(|node| LayoutChange::Admit { node: Some(node), disk, site, at }),
         LayoutChange::Leave { node, is_leaving, throttle } => {
-            (leave(catalog, node, is_leaving)? || throttle.is_some()).then_some(wish)
+            (leave(catalog, node, is_leaving)? || throttle.is_some()).then_some(requested)
         }
         LayoutChange::Forget(node) => {
             let is_empty = || !catalog.partitions().any(|id| catalog.has_copy(node, id));
-            (catalog.layout.leaving.contains(&node) && is_empty()).then_some(wish)
+            (catalog.layout.leaving.contains(&node) && is_empty()).then_some(requested)
         }
         LayoutChange::Move { moves, throttle, is_planned } => {
             let moves = changed_moves(catalog, moves)?;
@@ -158,9 +158,9 @@ pub(crate) fn decide(
         }
         LayoutChange::Recovered { node, at } => {
             let mut known = catalog.layout.recoveries.iter();
-            (!known.any(|known| (known.node, known.at) == (node, at))).then_some(wish)
+            (!known.any(|known| (known.node, known.at) == (node, at))).then_some(requested)
         }
-        LayoutChange::Describe(_) => Some(wish),
+        LayoutChange::Describe(_) => Some(requested),
     };
     // A dead node can be decommissioned without reporting its level.
     let leaves =
@@ -198,8 +198,9 @@ fn admit(catalog: &Catalog, node: Option<NodeId>, disk: u64, site: &Site) -> Res
     if members.len() >= NODES_MAX {
         return refuse(format!("a cluster has {NODES_MAX} nodes at most"));
     }
-    let is_there = |(_, other): &(NodeId, &Site)| (&other.host, other.port) == (&site.host, site.port);
-    if let Some((other, _)) = layout.sites().find(is_there) {
+    let has_same_address =
+        |(_, other): &(NodeId, &Site)| (&other.host, other.port) == (&site.host, site.port);
+    if let Some((other, _)) = layout.sites().find(has_same_address) {
         return refuse(format!(
             "node {other} is at {}:{}; give this one another --rpc, or --node-id {other} if it is to replace that node",
             site.host, site.port

@@ -58,7 +58,7 @@ struct Seat {
 }
 
 fn nodes_of<'a>(seats: impl IntoIterator<Item = &'a Seat>) -> Vec<NodeId> {
-    seats.into_iter().map(|seat| seat.node).collect()
+    seats.into_iter().map(|slot| slot.node).collect()
 }
 
 impl Rows {
@@ -188,11 +188,11 @@ impl Placed {
 
     fn seats(&self) -> impl Iterator<Item = &Seat> {
         let others = self.settled.iter().chain(self.moving.iter().flat_map(|moving| &moving.passed));
-        self.target().iter().chain(others.filter(|seat| !self.target().contains(seat)))
+        self.target().iter().chain(others.filter(|slot| !self.target().contains(slot)))
     }
 
     pub(super) fn copy_on(&self, disk: ReplicaId) -> ReplicaId {
-        let since = self.seats().find(|seat| seat.node == disk.node).map_or(0, |seat| seat.since);
+        let since = self.seats().find(|slot| slot.node == disk.node).map_or(0, |slot| slot.since);
         ReplicaId { copy: disk.copy.wrapping_add(since), ..disk }
     }
 
@@ -207,20 +207,20 @@ impl Placed {
 
     fn send(&mut self, nodes: &[NodeId], edition: u64) {
         let seats: Vec<Seat> = self.seats().copied().collect();
-        let seat_on = |&node: &NodeId| {
-            seats.iter().copied().find(|seat| seat.node == node).unwrap_or(Seat { node, since: edition })
+        let slot_on = |&node: &NodeId| {
+            seats.iter().copied().find(|slot| slot.node == node).unwrap_or(Seat { node, since: edition })
         };
-        let target: Vec<Seat> = nodes.iter().map(seat_on).collect();
+        let target: Vec<Seat> = nodes.iter().map(slot_on).collect();
         let was_permitted = self.moving.take().is_some_and(|moving| moving.was_permitted);
         (self.serial, self.edition, self.permit) = (edition, edition, None);
         let is_same =
-            target.len() == self.settled.len() && target.iter().all(|seat| self.settled.contains(seat));
+            target.len() == self.settled.len() && target.iter().all(|slot| self.settled.contains(slot));
         if is_same && !was_permitted {
             // The voters are unchanged, so there is nothing to do.
             self.settled = target;
             return;
         }
-        let is_passed = |seat: &Seat| was_permitted && !self.settled.contains(seat) && !target.contains(seat);
+        let is_passed = |slot: &Seat| was_permitted && !self.settled.contains(slot) && !target.contains(slot);
         let passed = seats.into_iter().filter(is_passed).collect();
         self.moving = Some(Moving { target, passed, was_permitted });
     }

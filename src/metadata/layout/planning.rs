@@ -9,7 +9,7 @@ use super::deciding::MOVES_MAX;
 use super::spread::{Racked, sharing};
 use crate::catalog::{Catalog, REPLICATION_FACTOR_DEFAULT, Topic};
 
-const COPIES_WANTED: usize = REPLICATION_FACTOR_DEFAULT as usize;
+const REPLICAS_WANTED: usize = REPLICATION_FACTOR_DEFAULT as usize;
 
 /// The number of replicas and leaderships per node, including planned ones.
 #[derive(Debug, Default)]
@@ -32,7 +32,7 @@ impl Counts {
 
 /// Returns whether a topic should get more replicas now.
 pub fn grows(catalog: &Catalog, topic: &Topic) -> bool {
-    topic.wants_copies && catalog.has_layout() && catalog.staying().count() >= COPIES_WANTED
+    topic.wants_copies && catalog.has_layout() && catalog.staying().count() >= REPLICAS_WANTED
 }
 
 /// Returns the partitions that need a move, each with its intended number of replicas.
@@ -42,7 +42,7 @@ pub fn unplanned(catalog: &Catalog) -> impl Iterator<Item = (PartitionId, usize)
     topics.filter(|(_, grows)| *grows || !leaving.is_empty()).flat_map(move |(topic, grows)| {
         topic.partition_ids().filter_map(move |id| {
             let target = topic.places.target(id.index);
-            let wanted = if grows { target.len().max(COPIES_WANTED) } else { target.len() };
+            let wanted = if grows { target.len().max(REPLICAS_WANTED) } else { target.len() };
             (wanted > target.len() || target.iter().any(|node| leaving.contains(node)))
                 .then_some((id, wanted))
         })
@@ -60,7 +60,7 @@ pub fn plan(catalog: &Catalog, is_there: impl Fn(NodeId) -> bool, moves_max: usi
     let counts_already =
         |id: &PartitionId| unplanned.get(id).is_none_or(|&wanted| wanted == catalog.target(*id).len());
     catalog.partitions().filter(counts_already).for_each(|id| counts.add(&catalog.target(id)));
-    let (staying, mut moves, mut room) = (catalog.racked(), Vec::new(), moves_max);
+    let (staying, mut moves, mut moves_left) = (catalog.racked(), Vec::new(), moves_max);
     let free: Vec<Racked<'_>> = staying.iter().copied().filter(|&(node, _)| is_there(node)).collect();
     for (&id, &wanted) in &unplanned {
         if moves.len() == MOVES_MAX {
@@ -68,12 +68,12 @@ pub fn plan(catalog: &Catalog, is_there: impl Fn(NodeId) -> bool, moves_max: usi
         }
         // Redirecting an ongoing move away from a leaving node does not count against the limit.
         let is_new = !catalog.layout.moving().contains(&id);
-        if is_new && room == 0 {
+        if is_new && moves_left == 0 {
             continue;
         }
         let before = catalog.target(id);
         let Some(nodes) = choose(&before, wanted, &staying, &free, &counts) else { continue };
-        room -= usize::from(is_new);
+        moves_left -= usize::from(is_new);
         if counts_already(&id) {
             counts.remove(&before);
         }
@@ -106,7 +106,7 @@ fn choose(
         chosen.push(best);
     }
     if !keeps_leader {
-        let least = (0..chosen.len()).min_by_key(|&place| count(&counts.leads, chosen[place].0))?;
+        let least = (0..chosen.len()).min_by_key(|&index| count(&counts.leads, chosen[index].0))?;
         chosen.swap(0, least);
     }
     Some(chosen.into_iter().map(|(node, _)| node).collect())

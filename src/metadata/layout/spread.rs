@@ -32,7 +32,7 @@ fn choose<'a>(nodes: impl Iterator<Item = Racked<'a>>, count: usize, avoided: Av
         (is_avoided && chosen.len() < avoided.replicas_needed, sharing(node, chosen), is_avoided)
     };
     while chosen.len() < count
-        && let Some(best) = (0..left.len()).min_by_key(|&place| cost(left[place], &chosen))
+        && let Some(best) = (0..left.len()).min_by_key(|&index| cost(left[index], &chosen))
     {
         chosen.push(left.remove(best));
     }

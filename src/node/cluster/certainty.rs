@@ -73,16 +73,16 @@ impl<T> Uncertain<T> {
     ) -> Vec<Released<T>> {
         let mut released = Vec::new();
         let Some(Cluster { replicas, .. }) = cluster else { return released };
-        self.0.retain(|_, line| {
-            while let Some(&(call, until, _)) = line.front() {
+        self.0.retain(|_, queue| {
+            while let Some(&(call, until, _)) = queue.front() {
                 let attendance = replicas.attendance(call, store);
                 if attendance == Attendance::Open && now < until && !is_closing {
                     break;
                 }
                 let holds = attendance == Attendance::Leads;
-                released.extend(line.pop_front().map(|(.., answer)| Released { answer, holds }));
+                released.extend(queue.pop_front().map(|(.., answer)| Released { answer, holds }));
             }
-            !line.is_empty()
+            !queue.is_empty()
         });
         released
     }

@@ -88,13 +88,13 @@ impl ShardHost {
         let sharing = sharing.into_iter().filter(|(_, nodes)| nodes.len() > 1);
         let told = sharing.map(|((_, host, port), mut nodes)| {
             nodes.sort_unstable();
-            let words = format!(
+            let message = format!(
                 "{} send Kafka clients to the same address, {}, where only one of them answers; start each with an --advertise \
                  of its own",
                 named(&nodes),
                 written(host, port)
             );
-            (nodes[0], words)
+            (nodes[0], message)
         });
         told.collect()
     }
@@ -242,7 +242,7 @@ fn found_at(links: &Links, node: NodeId) -> String {
     let status = links.status().find(|status| status.node == node);
     let mut host = status.map(|status| status.address.host).unwrap_or_default();
     // An address with colons is bracketed only when a port follows.
-    host.retain(|letter| !matches!(letter, '[' | ']'));
+    host.retain(|character| !matches!(character, '[' | ']'));
     host
 }
 
@@ -292,10 +292,10 @@ mod tests {
     fn nodes_that_send_kafka_clients_to_one_address_are_named() {
         let mut host = connected("127.0.0.1");
         assert_eq!(told(&mut host, "127.0.0.1", 7312), None);
-        let words = told(&mut host, "127.0.0.1", 7311).unwrap();
+        let message = told(&mut host, "127.0.0.1", 7311).unwrap();
         assert!(
-            words.starts_with("the nodes 1, 2 send Kafka clients to the same address, 127.0.0.1:7311, "),
-            "{words}"
+            message.starts_with("the nodes 1, 2 send Kafka clients to the same address, 127.0.0.1:7311, "),
+            "{message}"
         );
         let nodes = host.describe_cluster().nodes;
         assert!(nodes.iter().all(|node| node.kafka_address == "127.0.0.1:7311"), "{nodes:?}");

@@ -110,12 +110,12 @@ impl ShardState {
         }
         let may_begin = cluster.past.may_begin(cluster.now, links);
         for (&peer, messages) in &mut cluster.backlog {
-            let may_speak = may_begin && cluster.past.has_heard(peer.node, links);
-            if !may_speak {
+            let may_send = may_begin && cluster.past.has_heard(peer.node, links);
+            if !may_send {
                 // The oldest messages have been repeated since.
                 messages.drain(..messages.len().saturating_sub(UNHEARD_PARTS));
             }
-            while may_speak && !messages.is_empty() {
+            while may_send && !messages.is_empty() {
                 let (parts, payload) = take_frame(messages, links.room(peer).saturating_sub(LEFT_TO_OTHERS));
                 if parts.is_empty()
                     || links.send(peer, encode(Kind::Copies, &Copies { parts }, payload)).is_err()

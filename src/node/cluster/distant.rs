@@ -302,7 +302,7 @@ impl ShardState {
     pub(crate) fn is_distant(&self, id: PartitionId) -> bool {
         self.cluster.is_some()
             && match self.store.partition(id) {
-                Some(copy) => !copy.is_led_here() && self.catalog.layout().moving().contains(&id),
+                Some(replica) => !replica.is_led_here() && self.catalog.layout().moving().contains(&id),
                 None => !self.catalog.has_copy(self.identity.node, id) || self.catalog.placed(id).is_some(),
             }
     }

@@ -16,7 +16,7 @@ use crate::peer::{Kind, Peer, QUEUE_BYTES_MAX, encode};
 /// Interval between two checks of the peers that owe a response.
 const LOOKED_AT_EVERY: Duration = Duration::from_millis(500);
 /// A peer that responds to nothing for this long is considered not to receive.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
+const ECHO_TIMEOUT: Duration = Duration::from_secs(1);
 /// No topic has this ID, so the response is short.
 const NO_TOPIC: TopicId = TopicId([0xff; 16]);
 
@@ -46,8 +46,8 @@ impl Echoes {
         }
         self.looked_at = now;
         self.asked.retain(|peer, _| owing.contains(peer));
-        let deaf = self.asked.extract_if(.., |_, since| now.since(*since) >= ANSWERED_WITHIN);
-        deaf.map(|(peer, _)| peer).collect()
+        let unresponsive = self.asked.extract_if(.., |_, since| now.since(*since) >= ECHO_TIMEOUT);
+        unresponsive.map(|(peer, _)| peer).collect()
     }
 }
 
@@ -59,20 +59,20 @@ impl ShardHost {
         };
         cluster.forwarded.note_controller(now, cluster.leaders.of(PartitionId::METADATA).is_some());
         let owing: BTreeSet<Peer> = cluster.remote.peers().collect();
-        let deaf = cluster.echoes.look(now, &owing);
-        for &peer in owing.difference(&deaf) {
+        let unresponsive = cluster.echoes.look(now, &owing);
+        for &peer in owing.difference(&unresponsive) {
             // Behind a long queue, the echo request would itself be late.
             if !cluster.echoes.asked.contains_key(&peer)
                 && let Some(links) =
                     self.state.links.as_mut().filter(|links| links.room(peer) >= QUEUE_BYTES_MAX / 2)
             {
-                let question = AskReplicas { request: cluster.remote.next_number(), topic: NO_TOPIC };
-                if links.send(peer, encode(Kind::AskReplicas, &question, [])).is_ok() {
+                let echo = AskReplicas { request: cluster.remote.next_number(), topic: NO_TOPIC };
+                if links.send(peer, encode(Kind::AskReplicas, &echo, [])).is_ok() {
                     cluster.echoes.asked.insert(peer, now);
                 }
             }
         }
-        for peer in deaf {
+        for peer in unresponsive {
             self.give_up_peer(now, peer, effects);
         }
     }
@@ -91,16 +91,16 @@ mod tests {
         let at = |millis| Mono(1_000_000_000) + Duration::from_millis(millis);
         let owing = BTreeSet::from([PEER]);
         let mut echoes = Echoes { looked_at: at(0), asked: BTreeMap::from([(PEER, at(0))]) };
-        let mut deaf = Vec::new();
+        let mut unresponsive = Vec::new();
         for &millis in looks {
             if answered_at.is_some_and(|answered_at| answered_at < millis) {
                 echoes.handle_answer(PEER);
             }
             if !echoes.look(at(millis), &owing).is_empty() {
-                deaf.push(millis);
+                unresponsive.push(millis);
             }
         }
-        deaf
+        unresponsive
     }
 
     #[test]
@@ -118,7 +118,7 @@ mod tests {
     #[test]
     fn who_owes_nothing_any_more_need_not_answer() {
         let mut echoes = Echoes { looked_at: Mono(0), asked: BTreeMap::from([(PEER, Mono(0))]) };
-        assert!(echoes.look(Mono(0) + ANSWERED_WITHIN, &BTreeSet::new()).is_empty());
+        assert!(echoes.look(Mono(0) + ECHO_TIMEOUT, &BTreeSet::new()).is_empty());
         assert!(echoes.asked.is_empty());
     }
 }

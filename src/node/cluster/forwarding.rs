@@ -45,7 +45,7 @@ use crate::peer::{Kind, Peer, PeerFrame, Unsent, encode};
 
 /// How long another node may take to respond: longer than a partition needs to elect a new leader. Requests to a node that receives nothing
 /// are abandoned sooner, see `echoes`.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
+const FORWARDING_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long there may be no controller before commands are refused: longer than an election takes. Other nodes may be in contact with one.
 const CONTROLLER_WITHIN: Duration = Duration::from_secs(2);
 /// The timeouts are shortened by this much during shutdown, which should take at most 10 s.
@@ -135,12 +135,12 @@ impl ShardHost {
         };
         let is_find = |request: &RemoteRequest| matches!(request, RemoteRequest::Find(..));
         let found = self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_find));
-        let Some(RemoteRequest::Find(share, place)) = found else { return };
+        let Some(RemoteRequest::Find(sub_request, index)) = found else { return };
         let listed = match reasons::reason_of(error) {
             None => Ok(OffsetFound { offset, timestamp, leader_epoch }),
             Some(reason) => Err(behind_is_not_leading(reason)),
         };
-        self.handle_listed(share, place, listed, effects);
+        self.handle_listed(sub_request, index, listed, effects);
     }
 
     /// Forwards the queued commands to the controller if one is known, and fails those that have waited too long.
@@ -192,7 +192,7 @@ impl ShardHost {
             return self.tell_decision(origin, Err(deciding::too_early(to.node)), effects);
         }
         let request = cluster.remote.next_number();
-        let due = cluster.now + ANSWERED_WITHIN;
+        let due = cluster.now + FORWARDING_TIMEOUT;
         let sent = RemoteRequest::Decide { origin, is_repeatable: command.is_repeatable() };
         if links.send(to, frame_of(request, command)).is_ok() {
             cluster.remote.insert(request, to, due, sent);
@@ -230,7 +230,7 @@ impl ShardHost {
     pub(super) fn handle_decide_layout(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(DecideLayout { request }) = frame::decode(frame.body) else { return };
         let command = match Change::decode(frame.payload) {
-            Ok(Change::Layout(wish)) => Ok(Command::Layout(wish)),
+            Ok(Change::Layout(change)) => Ok(Command::Layout(change)),
             _ => Err("the controller does not understand that; run the same release on all nodes".to_owned()),
         };
         self.decide_if_parsed(from, request, command);
@@ -261,7 +261,7 @@ impl ShardHost {
         let Some(cluster) = &mut self.state.cluster else { return };
         let is_decide = |request: &RemoteRequest| matches!(request, RemoteRequest::Decide { .. });
         if let Some(RemoteRequest::Decide { origin, .. }) = cluster.remote.answer(request, is_decide) {
-            let due = cluster.now + ANSWERED_WITHIN;
+            let due = cluster.now + FORWARDING_TIMEOUT;
             cluster.decided.push(DecidedThere { origin, decision: decision_of(outcome), metadata, due });
         }
         self.tell_decided(effects);
@@ -304,7 +304,7 @@ impl ShardState {
             Unsent::Down => Reason::NotLeader,
             Unsent::Full => Reason::OverBudget,
         })?;
-        let due = cluster.now + ANSWERED_WITHIN;
+        let due = cluster.now + FORWARDING_TIMEOUT;
         let unanswered = cluster.remote.unanswered_bytes(peer);
         cluster.remote.insert(request, peer, due, RemoteRequest::Produce(ticket, batch.len()));
         Ok(unanswered)
@@ -347,8 +347,8 @@ impl ShardState {
         &mut self,
         peer: Peer,
         wanted: OffsetWanted,
-        share: RequestNumber,
-        place: usize,
+        sub_request: RequestNumber,
+        index: usize,
     ) -> Result<(), Reason> {
         let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else {
             return Err(Reason::NotLeader);
@@ -358,8 +358,8 @@ impl ShardState {
         let body = FindOn { request, partition, leader_epoch, sought: sought_of(position) };
         let sent = links.send(peer, encode(Kind::Find, &body, []));
         sent.map_err(|_| Reason::NotLeader)?;
-        let due = cluster.now + ANSWERED_WITHIN;
-        cluster.remote.insert(request, peer, due, RemoteRequest::Find(share, place));
+        let due = cluster.now + FORWARDING_TIMEOUT;
+        cluster.remote.insert(request, peer, due, RemoteRequest::Find(sub_request, index));
         Ok(())
     }
 
@@ -459,11 +459,11 @@ fn frame_of(request: u64, command: Command) -> Vec<Bytes> {
         Command::AlterAcls(alter) => {
             return encode(Kind::DecideAcls, &DecideAcls { request, acls: alter.request() }, []);
         }
-        Command::Layout(wish) => {
+        Command::Layout(change) => {
             return encode(
                 Kind::DecideLayout,
                 &DecideLayout { request },
-                [Change::Layout(wish).encode().into()],
+                [Change::Layout(change).encode().into()],
             );
         }
         Command::AlterQuota(alter) => {

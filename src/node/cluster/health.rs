@@ -24,7 +24,7 @@ use crate::peer::{Kind, Peer, PeerFrame, PeerStatus, encode};
 /// Interval between two checks.
 const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
 /// Problems that resolve within this time, such as node starts and elections, are not logged.
-const LASTS: Duration = Duration::from_secs(4);
+const REPORT_AFTER: Duration = Duration::from_secs(4);
 /// Minimum interval between two log lines about the same problem.
 const REPEATED_EVERY: Duration = Duration::from_secs(60);
 /// Interval between two messages with this node's wall clock time.
@@ -117,7 +117,7 @@ impl Watch {
         let due = wrong.into_iter().filter(|&(condition, _)| {
             let standing = self.standing.entry(condition).or_insert(Standing { since: now, reported: None });
             let is_due = match standing.reported {
-                None => now.since(standing.since) >= LASTS,
+                None => now.since(standing.since) >= REPORT_AFTER,
                 Some(reported) => now.since(reported) >= REPEATED_EVERY,
             };
             if is_due {
@@ -388,11 +388,11 @@ mod tests {
         let mut watch = Watch::default();
         let wrong = || vec![(Condition::NoQuorum, "no quorum".to_owned())];
         assert_eq!(watch.handle(START, wrong()), (Vec::new(), 0));
-        assert_eq!(watch.handle(START + LASTS / 2, Vec::new()), (Vec::new(), 0), "nobody heard of it");
+        assert_eq!(watch.handle(START + REPORT_AFTER / 2, Vec::new()), (Vec::new(), 0), "nobody heard of it");
         assert_eq!(watch.handle(START, wrong()), (Vec::new(), 0));
-        assert_eq!(watch.handle(START + LASTS, wrong()), (vec!["no quorum".to_owned()], 0));
-        assert_eq!(watch.handle(START + LASTS * 2, wrong()), (Vec::new(), 0));
-        assert_eq!(watch.handle(START + LASTS + REPEATED_EVERY, wrong()).0.len(), 1);
+        assert_eq!(watch.handle(START + REPORT_AFTER, wrong()), (vec!["no quorum".to_owned()], 0));
+        assert_eq!(watch.handle(START + REPORT_AFTER * 2, wrong()), (Vec::new(), 0));
+        assert_eq!(watch.handle(START + REPORT_AFTER + REPEATED_EVERY, wrong()).0.len(), 1);
         assert_eq!(watch.handle(START + REPEATED_EVERY * 2, Vec::new()), (Vec::new(), 1));
     }
 

@@ -26,10 +26,10 @@ impl ShardHost {
         let shards_of = |node| {
             (0..links.shards(node).unwrap_or(0)).map(move |shard| Peer { node, shard: ShardId(shard) })
         };
-        let telling = links.others().filter(|&node| links.version(node) >= HEAT_VERSION);
-        let peers = telling.flat_map(shards_of).collect();
-        let question = |request| encode(Kind::AskHeat, &AskHeat { request }, []);
-        self.ask_each(peers, ANSWERED_WITHIN, question, || RemoteRequest::Heat(number))
+        let supporting = links.others().filter(|&node| links.version(node) >= HEAT_VERSION);
+        let peers = supporting.flat_map(shards_of).collect();
+        let encode_query = |request| encode(Kind::AskHeat, &AskHeat { request }, []);
+        self.ask_each(peers, ANSWERED_WITHIN, encode_query, || RemoteRequest::Heat(number))
     }
 
     /// Handles another node's query.
@@ -51,8 +51,9 @@ impl ShardHost {
     /// Completes a query of this shard with its result, or with `None` if there was no response.
     pub(super) fn handle_heat_told(&mut self, request: u64, heat: Option<ShardHeat>) {
         let is_asked = |request: &RemoteRequest| matches!(request, RemoteRequest::Heat(_));
-        let asked = self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_asked));
-        if let Some(RemoteRequest::Heat(number)) = asked {
+        let pending =
+            self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_asked));
+        if let Some(RemoteRequest::Heat(number)) = pending {
             self.handle_report(number, ShardReport::Heat(heat));
         }
     }

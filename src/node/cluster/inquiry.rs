@@ -18,7 +18,7 @@ use crate::host::mail::{RequestNumber, ShardReport};
 use crate::peer::{Kind, Peer, PeerFrame, encode};
 
 /// How long to wait for a node. The partitions of a slower node are reported as unknown.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl ShardHost {
     /// Queries all shards of other nodes for the replicas of a topic. Returns the number of responses to expect.
@@ -30,8 +30,8 @@ impl ShardHost {
             (0..shards).map(move |shard| Peer { node, shard: ShardId(shard) })
         };
         let peers = links.others().flat_map(shards_of).collect();
-        let question = |request| encode(Kind::AskReplicas, &AskReplicas { request, topic }, []);
-        self.ask_each(peers, ANSWERED_WITHIN, question, || RemoteRequest::Replicas(number))
+        let encode_query = |request| encode(Kind::AskReplicas, &AskReplicas { request, topic }, []);
+        self.ask_each(peers, QUERY_TIMEOUT, encode_query, || RemoteRequest::Replicas(number))
     }
 
     /// Handles a response frame from another node.
@@ -43,8 +43,9 @@ impl ShardHost {
     /// Completes a query of this shard with its result.
     pub(super) fn handle_replicas_told(&mut self, request: u64, partitions: Vec<PartitionReplicas>) {
         let is_asked = |request: &RemoteRequest| matches!(request, RemoteRequest::Replicas(_));
-        let asked = self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_asked));
-        if let Some(RemoteRequest::Replicas(number)) = asked {
+        let pending =
+            self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_asked));
+        if let Some(RemoteRequest::Replicas(number)) = pending {
             self.handle_report(number, ShardReport::Replicas(partitions));
         }
     }

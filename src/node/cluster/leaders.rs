@@ -182,8 +182,8 @@ impl ShardState {
 
     /// Returns why this node cannot confirm that a topic does not exist; `None` if it can.
     pub(crate) fn refuse_to_judge(&self) -> Option<Refusal> {
-        let hears_one = |cluster: &Cluster| cluster.leaders.of(PartitionId::METADATA).is_some();
-        let message = if !self.is_outside_cluster() && self.cluster.as_ref().is_some_and(hears_one) {
+        let has_controller = |cluster: &Cluster| cluster.leaders.of(PartitionId::METADATA).is_some();
+        let message = if !self.is_outside_cluster() && self.cluster.as_ref().is_some_and(has_controller) {
             "this node is still learning the topics of its cluster, and may not know all of them; try again"
         } else {
             "this node does not reach the controller of its cluster, and may not know all topics; see `cluster health`"

@@ -188,9 +188,9 @@ impl ShardState {
     }
 
     fn renew_lease(&mut self, now: Mono, controller: Option<NodeId>) {
-        let needs_nobody = controller.is_none() && self.has_all_metadata();
+        let is_self_sufficient = controller.is_none() && self.has_all_metadata();
         let Some(cluster) = self.cluster.as_mut().filter(|cluster| !cluster.is_given_up) else { return };
-        if needs_nobody {
+        if is_self_sufficient {
             return cluster.lease.extend(now + LEASE);
         }
         // Offsets are comparable only once this log is known to be a prefix of the controller's.
@@ -200,14 +200,14 @@ impl ShardState {
         let renewal = &mut cluster.lease.renewal;
         let (start, applied, confirmed) = (self.identity.seed, cluster.applied, renewal.confirmed);
         let request = LeaseRequest { start, sent_ns: now.0, applied, confirmed };
-        let asks_all = core::mem::replace(&mut renewal.is_pending, true) && confirmed.is_some();
+        let sends_to_all = core::mem::replace(&mut renewal.is_pending, true) && confirmed.is_some();
         if controller == Some(self.identity.node) {
             return cluster.grants.handle_request(self.identity.node, request);
         }
         let Some(links) = &mut self.links else { return };
         for peer in links.connected() {
             if peer.shard == ShardId(0)
-                && (asks_all || controller == Some(peer.node))
+                && (sends_to_all || controller == Some(peer.node))
                 && links.version(peer.node) >= SAFEGUARDS_VERSION
             {
                 // If this request is lost, another follows soon.

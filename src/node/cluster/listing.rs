@@ -11,7 +11,7 @@ use crate::host::ShardHost;
 use crate::host::components::ShardState;
 
 /// How long Kafka clients wait: far longer than a node needs to learn all topics if a majority is available.
-const KNOWN_WITHIN: Duration = Duration::from_secs(5);
+const TOPIC_WAIT_MAX: Duration = Duration::from_secs(5);
 
 impl ShardHost {
     /// Resumes the waiting connections once all topics are known. Closes those that have waited too long, so that their clients try another
@@ -20,7 +20,7 @@ impl ShardHost {
         let Some(cluster) = &mut self.state.cluster else { return };
         cluster.replicas.forget_pause(now);
         self.state.note_age(now);
-        let is_behind = self.state.caught_up_by(now, KNOWN_WITHIN).is_some();
+        let is_behind = self.state.caught_up_by(now, TOPIC_WAIT_MAX).is_some();
         let Some(cluster) = &mut self.state.cluster else { return };
         if !is_behind {
             self.clients.resumed.extend(core::mem::take(&mut cluster.namings).into_keys());
@@ -65,7 +65,7 @@ impl ShardState {
     pub(crate) fn must_wait_for_topics(&mut self, now: Mono, connection: ConnectionId) -> bool {
         let must_wait = self.refuse_to_list().is_some();
         // If this node is cut off, its client should switch to another node immediately.
-        let due = if self.knowledge() == Knowledge::CutOff { now } else { now + KNOWN_WITHIN };
+        let due = if self.knowledge() == Knowledge::CutOff { now } else { now + TOPIC_WAIT_MAX };
         if let Some(cluster) = self.cluster.as_mut().filter(|_| must_wait) {
             cluster.listings.entry(connection).or_insert(due);
         }
@@ -75,7 +75,7 @@ impl ShardState {
     /// Whether a Kafka request that names topics must wait for fresher metadata. If the node does not catch up in time, it responds anyway,
     /// since it may be the only one left.
     pub(crate) fn must_wait_for_names(&mut self, now: Mono, connection: ConnectionId) -> bool {
-        let due = self.caught_up_by(now, KNOWN_WITHIN);
+        let due = self.caught_up_by(now, TOPIC_WAIT_MAX);
         if let Some((cluster, due)) = self.cluster.as_mut().zip(due) {
             cluster.namings.insert(connection, due);
         }

@@ -20,7 +20,7 @@ use crate::metadata::post::MetadataPost;
 
 /// Once the metadata log has had a leader for this long, all partitions that can elect one have done so, and the metadata lists all new
 /// disks.
-const SETTLES_WITHIN: Duration = Duration::from_secs(5);
+const LEADER_ELECTION_GRACE: Duration = Duration::from_secs(5);
 
 /// How an operator accepted a loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -124,7 +124,7 @@ impl ShardHost {
     /// On shard 0, once the metadata log has a leader: recovers the partitions that have lost their majorities.
     fn poll_lost_partitions(&mut self, accepted: Acceptance) {
         let Some(cluster) = &mut self.state.cluster else { return };
-        let due = *cluster.loss_due.get_or_insert(cluster.now + SETTLES_WITHIN);
+        let due = *cluster.loss_due.get_or_insert(cluster.now + LEADER_ELECTION_GRACE);
         if cluster.now < due || !cluster.leaders.are_current() {
             return;
         }
@@ -171,7 +171,7 @@ impl ShardState {
     /// for each.
     pub(crate) fn inherit_partitions(&mut self) {
         let Some(cluster) = &mut self.cluster else { return };
-        let mut told: BTreeMap<(&str, String), Vec<String>> = BTreeMap::new();
+        let mut outcomes: BTreeMap<(&str, String), Vec<String>> = BTreeMap::new();
         let here: Vec<PartitionId> =
             self.store.partitions().filter(|log| log.is_replicated()).map(Partition::id).collect();
         for id in here {
@@ -201,9 +201,9 @@ impl ShardState {
             } else {
                 "nothing is given up, because most voting replicas are available".to_owned()
             };
-            told.entry((topic.name.as_str(), outcome)).or_default().push(id.index.to_string());
+            outcomes.entry((topic.name.as_str(), outcome)).or_default().push(id.index.to_string());
         }
-        for ((topic, outcome), partitions) in told {
+        for ((topic, outcome), partitions) in outcomes {
             warn!("topic {topic}, partitions without a leader: {}: {outcome}", partitions.join(", "));
         }
     }
@@ -378,22 +378,22 @@ mod tests {
         let mut host = ShardHost::new(config(ShardId(0), 1)).linked(links);
         host.state.catalog.apply(&founded());
         let problems = |host: &ShardHost| host.describe_cluster().problems.join("\n");
-        let told = problems(&host);
-        assert!(told.contains("no quorum: 1 of 3 nodes can be reached, "), "{told}");
-        assert!(told.contains(" until 1 of the nodes 2, 3 can be reached again"), "{told}");
+        let outcomes = problems(&host);
+        assert!(outcomes.contains("no quorum: 1 of 3 nodes can be reached, "), "{outcomes}");
+        assert!(outcomes.contains(" until 1 of the nodes 2, 3 can be reached again"), "{outcomes}");
         hear(&mut host, 2, false);
-        let told = problems(&host);
-        assert!(told.contains(", and the disk of node 2 is new; "), "{told}");
+        let outcomes = problems(&host);
+        assert!(outcomes.contains(", and the disk of node 2 is new; "), "{outcomes}");
         hear(&mut host, 3, false);
-        let told = problems(&host);
+        let outcomes = problems(&host);
         assert!(
-            told.contains("the disks of the nodes 2, 3 are new") && told.contains("cluster recover"),
-            "{told}"
+            outcomes.contains("the disks of the nodes 2, 3 are new") && outcomes.contains("cluster recover"),
+            "{outcomes}"
         );
         let mut host = ShardHost::new(config(ShardId(0), 1)).linked(Links::new(this(), vec![peer(2)]));
         let members = vec![copy(1, 0), copy(2, 5)];
         host.state.catalog.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
-        let told = problems(&host);
-        assert!(told.contains(" until node 2 can be reached again"), "{told}");
+        let outcomes = problems(&host);
+        assert!(outcomes.contains(" until node 2 can be reached again"), "{outcomes}");
     }
 }

@@ -69,7 +69,7 @@ impl ShardHost {
         question: impl Fn(u64) -> Vec<Bytes>,
         awaited: impl Fn() -> RemoteRequest,
     ) -> usize {
-        let mut asked = 0;
+        let mut sent = 0;
         for peer in peers {
             let Some(cluster) = &mut self.state.cluster else { break };
             let (request, due) = (cluster.remote.next_number(), cluster.now + within);
@@ -77,10 +77,10 @@ impl ShardHost {
                 && let Some(cluster) = &mut self.state.cluster
             {
                 cluster.remote.insert(request, peer, due, awaited());
-                asked += 1;
+                sent += 1;
             }
         }
-        asked
+        sent
     }
 
     /// Handles another node's response to a request from any shard of this node.
@@ -116,9 +116,9 @@ impl ShardHost {
     }
 
     /// Handles a relay message from another shard of this node.
-    pub(crate) fn handle_relay_post(&mut self, now: Mono, line: RelayPost) {
+    pub(crate) fn handle_relay_post(&mut self, now: Mono, message: RelayPost) {
         let (Some(cluster), Some(links)) = (&mut self.state.cluster, &mut self.state.links) else { return };
-        match line {
+        match message {
             // If the frame is lost, any request that depends on it times out.
             RelayPost::Carry { to, request: None, frame } => {
                 let _ = links.send(to, frame);

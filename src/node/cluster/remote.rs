@@ -208,8 +208,8 @@ impl ShardHost {
             RemoteRequest::Produce(ticket, _) => {
                 self.complete(now, ticket, Err(Reason::NotLeader.into()), effects);
             }
-            RemoteRequest::Find(share, place) => {
-                self.handle_listed(share, place, Err(Reason::NotLeader), effects);
+            RemoteRequest::Find(sub_request, place) => {
+                self.handle_listed(sub_request, place, Err(Reason::NotLeader), effects);
             }
             RemoteRequest::Decide { origin, is_repeatable } => {
                 self.tell_decision(origin, Err(undecided(is_repeatable)), effects);

@@ -30,20 +30,20 @@ impl ShardHost {
     /// On shard 0: abandons this node's data if the controller's log lacks changes that were committed, and so are applied here. Returns
     /// whether it did.
     pub(super) fn gives_up_for(&mut self, message: &Message) -> bool {
-        let parts = message.partition == PartitionId::METADATA
+        let has_diverged = message.partition == PartitionId::METADATA
             && self
                 .state
                 .cluster
                 .as_ref()
                 .is_some_and(|cluster| cluster.replicas.would_cut_committed(message, &self.state.store));
-        if parts {
+        if has_diverged {
             error!("{GIVEN_UP}");
             for shard in 1..self.state.identity.shards {
                 self.peers.metadata_post.push(ShardId(shard), MetadataPost::GiveUp);
             }
             self.give_up_copies();
         }
-        parts
+        has_diverged
     }
 
     /// Stops serving this shard's replicas. Their data stays on the disk.

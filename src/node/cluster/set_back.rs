@@ -97,8 +97,8 @@ impl Past {
     pub(super) fn may_begin(&mut self, now: Mono, links: &Links) -> bool {
         if !self.has_begun {
             let begun = *self.begun.get_or_insert(now);
-            let has_spoken = |node: NodeId| self.away.contains(&node) || self.has_heard(node, links);
-            self.has_begun = now >= begun + SAID_WITHIN || links.others().all(has_spoken);
+            let has_reported = |node: NodeId| self.away.contains(&node) || self.has_heard(node, links);
+            self.has_begun = now >= begun + SAID_WITHIN || links.others().all(has_reported);
         }
         self.has_begun
     }

@@ -18,7 +18,7 @@ const WAIT_MS: u32 = 5_000;
 /// A fetch that begins to wait this long after a query sends a new one, because the old one may end before the fetch does.
 const RENEWED_AFTER: Duration = Duration::from_secs(4);
 /// The timeout of a query.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// This shard's last query for each partition, with its request number. A query is remembered until it times out, even after its response
 /// has arrived.
@@ -77,20 +77,20 @@ impl ShardState {
                 if let Some((last, _)) = cluster.watermarks.asked.insert(partition, (request, question)) {
                     cluster.remote.answer(last, |_| true);
                 }
-                let due = cluster.now + ANSWERED_WITHIN;
+                let due = cluster.now + QUERY_TIMEOUT;
                 cluster.remote.insert(request, leader, due, RemoteRequest::Watermark(partition));
             }
         }
     }
 
     /// Handles a leader's response. Returns false if the request was for records, or has been superseded.
-    pub(super) fn handle_watermark(&mut self, request: u64, told: &FetchedPart) -> bool {
+    pub(super) fn handle_watermark(&mut self, request: u64, fetched: &FetchedPart) -> bool {
         let Some(cluster) = &mut self.cluster else { return false };
         let Some(&RemoteRequest::Watermark(partition)) = cluster.remote.get(request) else { return false };
         let Some(&(_, question)) = cluster.watermarks.asked.get(&partition) else { return false };
         let Question { epoch, offset, asked_at } = question;
-        if told.error.is_none() && told.high_watermark > offset {
-            cluster.replicas.handle_committed(partition, epoch, told.high_watermark, &mut self.store);
+        if fetched.error.is_none() && fetched.high_watermark > offset {
+            cluster.replicas.handle_committed(partition, epoch, fetched.high_watermark, &mut self.store);
         } else if cluster.now >= asked_at + RENEWED_AFTER && self.store.is_watched(partition) {
             // Nothing was committed for the whole wait, and some fetches are still waiting.
             self.ask_for_watermarks(&[(partition, offset)]);
@@ -187,8 +187,8 @@ mod tests {
 
     /// Node 2 answers a question.
     fn answer(node: &mut TestNode, question: &ReadOn, high_watermark: i64) {
-        let told = FetchedPart { high_watermark: Offset(high_watermark), ..FetchedPart::UNHEARD };
-        assert!(node.shard_mut(0).state.handle_watermark(question.request, &told));
+        let fetched = FetchedPart { high_watermark: Offset(high_watermark), ..FetchedPart::UNHEARD };
+        assert!(node.shard_mut(0).state.handle_watermark(question.request, &fetched));
         // Another turn, at the same time.
         node.greet(0);
     }

@@ -34,7 +34,7 @@ use crate::host::requester::Requester;
 use crate::host::requests::{Asker, FetchGather, FetchedParts, LocalFetch, Waiting, ticket};
 
 /// The longest that a fetch waits.
-const WAIT_AT_MOST: Duration = Duration::from_secs(60);
+const FETCH_WAIT_MAX: Duration = Duration::from_secs(60);
 /// Maximum number of partitions for which one sub-fetch reads segments; the others are read once they move up in the order.
 const SEGMENT_READS_MAX: usize = 4;
 /// A sub-fetch reads segments of one partition per this many bytes of allowance, because each read returns at least one batch.
@@ -53,7 +53,7 @@ impl ShardHost {
         request: FetchRequest,
         effects: &mut Effects<Mail>,
     ) -> Flow {
-        let mut shares: BTreeMap<ShardId, Vec<(u32, FetchPart)>> = BTreeMap::new();
+        let mut sub_fetches: BTreeMap<ShardId, Vec<(u32, FetchPart)>> = BTreeMap::new();
         let mut parts = vec![(FetchedPart::UNHEARD, Vec::new()); request.parts.len()];
         let (api, mut has_refused) = (form.native_api(), false);
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
@@ -67,29 +67,29 @@ impl ShardHost {
                 parts[place as usize].0 = FetchedPart::failed(reason);
                 has_refused = true;
             } else {
-                shares.entry(self.state.owner(part.partition)).or_default().push((place, part));
+                sub_fetches.entry(self.state.owner(part.partition)).or_default().push((place, part));
             }
         }
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         let reply = Reply { key: connection.reserve_answer(), form };
-        if shares.is_empty() {
+        if sub_fetches.is_empty() {
             self.answer_fetched(reply, parts);
             return Flow::Next;
         }
         // Errors are reported without waiting.
-        let wait_max = if has_refused { Duration::ZERO } else { request.wait_max.min(WAIT_AT_MOST) };
+        let wait_max = if has_refused { Duration::ZERO } else { request.wait_max.min(FETCH_WAIT_MAX) };
         let deadline = now + wait_max;
         let bytes_max = request.bytes_max.min(connection.records_bytes_max());
         // A client that only wants the one guaranteed batch still waits for it.
         let bytes_min = request.bytes_min.min(bytes_max.max(1));
-        let shards = shares.len();
+        let shards = sub_fetches.len();
         // No tally is needed if a single byte on any shard is enough.
         let tally = (shards > 1 && bytes_min > 1).then(|| Tally::new(bytes_min, shards));
         let step_bytes = tally.as_ref().map(Tally::step_bytes);
         let number = self.requests.insert(Waiting::Fetch(FetchGather {
             reply,
             parts,
-            shards: shares.keys().copied().collect(),
+            shards: sub_fetches.keys().copied().collect(),
             cancelled: false,
             tally,
             giving: 0,
@@ -100,8 +100,8 @@ impl ShardHost {
         // Divide the limit among as many shards as had records last time. If more have records now, the excess is dropped.
         let giving = connection.fetch_order.giving_shards.map_or(shards, |giving| giving.min(shards));
         let bytes_max = (bytes_max / giving).max(bytes_min).max(SHARE_BYTES_MIN).min(bytes_max);
-        let own = shares.remove(&self.state.identity.shard);
-        for (shard, parts) in shares {
+        let own = sub_fetches.remove(&self.state.identity.shard);
+        for (shard, parts) in sub_fetches {
             self.peers.handle_asked(shard, Asking::Fetch);
             let ask = FetchPost::Ask { request: number, parts, bytes_min, bytes_max, step_bytes, deadline };
             self.peers.fetch_post.push(shard, ask);
@@ -412,13 +412,13 @@ impl ShardHost {
             let bytes_max = here.bytes_max.min(part.bytes_max as usize);
             Some(part.bytes_in(self.state.readable(part).ok()?, bytes_max).min(bytes_max))
         });
-        let room = here.bytes_max.saturating_sub(in_memory.sum::<usize>().max(first_batch.unwrap_or(0)));
-        if room == 0 && first_batch.is_some() {
+        let budget = here.bytes_max.saturating_sub(in_memory.sum::<usize>().max(first_batch.unwrap_or(0)));
+        if budget == 0 && first_batch.is_some() {
             // A segment read returns at least one batch, for which no budget is left.
             self.hand_over(&here, &BTreeMap::new(), effects);
         } else {
-            in_segments.truncate((room / SEGMENT_READ_BYTES).max(1));
-            self.read_segments(here, &in_segments, room, effects);
+            in_segments.truncate((budget / SEGMENT_READ_BYTES).max(1));
+            self.read_segments(here, &in_segments, budget, effects);
         }
     }
 
@@ -433,10 +433,10 @@ impl ShardHost {
         let mut total = found.values().flatten().map(Bytes::len).sum();
         let mut has_given = false;
         for (index, (place, part)) in here.parts.iter().enumerate() {
-            let room = here.bytes_max.saturating_sub(total).min(part.bytes_max as usize);
+            let budget = here.bytes_max.saturating_sub(total).min(part.bytes_max as usize);
             if self.state.is_read_elsewhere(here, part.partition) {
                 let one_at_least = !has_given && part.bytes_max > 0;
-                let (fetched_part, bytes) = self.state.take_distant(part, room, one_at_least);
+                let (fetched_part, bytes) = self.state.take_distant(part, budget, one_at_least);
                 has_given |= !bytes.is_empty();
                 total += bytes.len();
                 self.data.lending.lend(bytes.len());
@@ -454,7 +454,7 @@ impl ShardHost {
                 None => {
                     let one_at_least = !has_given && part.bytes_max > 0;
                     self.state
-                        .read_memory(part, room, one_at_least, &mut batches)
+                        .read_memory(part, budget, one_at_least, &mut batches)
                         .inspect(|bytes| total += bytes)
                 }
             };
@@ -529,14 +529,14 @@ impl ShardState {
     fn read_memory(
         &self,
         part: &FetchPart,
-        room: usize,
+        budget: usize,
         one_at_least: bool,
         batches: &mut Vec<Bytes>,
     ) -> Result<usize, Reason> {
         if part.offset >= self.readable(part)?.end_for(part.isolation) {
             return Ok(0);
         }
-        match self.store.read_records(part.partition, part.offset, room, one_at_least, batches)? {
+        match self.store.read_records(part.partition, part.offset, budget, one_at_least, batches)? {
             Read::Given(bytes) => Ok(bytes),
             Read::InSegment => Ok(0),
         }

@@ -79,8 +79,8 @@ impl ShardHost {
         letter: Letter<FetchPost>,
         effects: &mut Effects<Mail>,
     ) {
-        for line in self.peers.fetch_post.open(from, letter) {
-            match line {
+        for message in self.peers.fetch_post.open(from, letter) {
+            match message {
                 FetchPost::Ask { request, parts, bytes_min, bytes_max, step_bytes, deadline } => {
                     let asker = Asker::Shard(from, request);
                     let telling = step_bytes.map(Telling::in_steps);

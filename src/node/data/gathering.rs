@@ -56,15 +56,15 @@ impl Tally {
     /// Records that a sub-fetch has `bytes` available in total.
     pub(crate) fn handle_told(&mut self, shard: ShardId, bytes: usize) -> Tallied {
         self.told_bytes.insert(shard, bytes);
-        let told: usize = self.told_bytes.values().sum();
-        if told >= self.wanted_bytes {
+        let reported: usize = self.told_bytes.values().sum();
+        if reported >= self.wanted_bytes {
             return Tallied::Enough;
         }
-        let untold_max = self.shares * (self.step_bytes - 1);
-        if told + untold_max < self.wanted_bytes {
+        let unreported_max = self.shares * (self.step_bytes - 1);
+        if reported + unreported_max < self.wanted_bytes {
             return Tallied::Wait;
         }
-        self.step_bytes = step(self.wanted_bytes - told, self.shares);
+        self.step_bytes = step(self.wanted_bytes - reported, self.shares);
         Tallied::Finer(self.step_bytes)
     }
 }
@@ -142,8 +142,8 @@ fn leave_out(
         part.bytes = 0;
         let mut is_cut = false;
         for mut segment in core::mem::take(segments) {
-            let room = if is_cut { 0 } else { bytes_max.saturating_sub(total) };
-            let rest = segment.bytes.split_off(whole_batches(&segment.bytes, room, total == 0));
+            let budget = if is_cut { 0 } else { bytes_max.saturating_sub(total) };
+            let rest = segment.bytes.split_off(whole_batches(&segment.bytes, budget, total == 0));
             is_cut |= !rest.is_empty();
             total += segment.bytes.len();
             part.bytes += segment.bytes.len();
@@ -158,15 +158,15 @@ fn leave_out(
     left_out
 }
 
-/// Returns the size of the leading whole batches that fit in `room`, always including the first if `one_at_least`.
-fn whole_batches(batches: &[u8], room: usize, one_at_least: bool) -> usize {
-    if batches.len() <= room {
+/// Returns the size of the leading whole batches that fit in `budget`, always including the first if `one_at_least`.
+fn whole_batches(batches: &[u8], budget: usize, one_at_least: bool) -> usize {
+    if batches.len() <= budget {
         return batches.len();
     }
     let mut bytes = 0;
     for (_, batch) in Batches::new(batches).map_while(Result::ok) {
         let is_given = one_at_least && bytes == 0;
-        if bytes + batch.len() > room && !is_given {
+        if bytes + batch.len() > budget && !is_given {
             break;
         }
         bytes += batch.len();
@@ -188,7 +188,7 @@ mod tests {
         for grown in [1_usize, 100, 7_919, 1 << 20] {
             let mut tally = Tally::new(wanted, shares);
             let mut tellings = vec![Telling::in_steps(tally.step_bytes()); shares];
-            let (mut there, mut told) = (vec![0; shares], 0);
+            let (mut there, mut reported) = (vec![0; shares], 0);
             'growing: for place in (0..).map(|turn: usize| turn * turn % shares) {
                 let before: usize = there.iter().sum();
                 assert!(before < wanted, "by {grown}: it was all there before");
@@ -198,7 +198,7 @@ mod tests {
                     if !tellings[place].is_due(there[place]) {
                         continue;
                     }
-                    told += 1;
+                    reported += 1;
                     match tally.handle_told(ShardId(u16::try_from(place).unwrap()), there[place]) {
                         Tallied::Wait => {}
                         Tallied::Enough => {
@@ -212,7 +212,7 @@ mod tests {
                     }
                 }
             }
-            assert!(told <= 4 * shares * 22, "by {grown}: {told} times");
+            assert!(reported <= 4 * shares * 22, "by {grown}: {reported} times");
         }
     }
 

@@ -95,18 +95,18 @@ impl ShardHost {
         let here = self.state.identity.shard;
         let mut parts: Vec<Listed> = vec![Err(Reason::TimedOut); wanted.len()];
         let api = form.native_api();
-        let mut shares: BTreeMap<ShardId, Vec<(u32, OffsetWanted)>> = BTreeMap::new();
+        let mut sub_requests: BTreeMap<ShardId, Vec<(u32, OffsetWanted)>> = BTreeMap::new();
         for (place, part) in (0_u32..).zip(wanted) {
             let refused = api.and_then(|api| {
                 refuse_records(self.authorizer(), from, &api, Operation::Describe, part.partition)
             });
             match refused {
                 Some(PartError { reason, .. }) => parts[place as usize] = Err(reason),
-                None => shares.entry(self.state.owner(part.partition)).or_default().push((place, part)),
+                None => sub_requests.entry(self.state.owner(part.partition)).or_default().push((place, part)),
             }
         }
-        let missing = shares.values().map(Vec::len).sum();
-        let mut others = shares.keys().filter(|&&shard| shard != here);
+        let missing = sub_requests.values().map(Vec::len).sum();
+        let mut others = sub_requests.keys().filter(|&&shard| shard != here);
         if let Some(&full) = others.find(|&&shard| !self.peers.has_room(shard, Asking::Request)) {
             self.peers.stall(full, Asking::Request, from.connection);
             return Flow::Wait;
@@ -118,7 +118,7 @@ impl ShardHost {
             return Flow::Next;
         }
         let number = self.requests.insert(Waiting::ListOffsets(ListingOffsets { reply, parts, missing }));
-        for (shard, parts) in shares {
+        for (shard, parts) in sub_requests {
             if shard == here {
                 self.list_offsets_here(Asker::Shard(here, number), parts, effects);
             } else {
@@ -140,10 +140,10 @@ impl ShardHost {
         let listing = LocalListOffsets { asker, parts, missing: wanted.len() };
         let share = self.requests.insert(Waiting::LocalListOffsets(listing));
         let wanted: Vec<OffsetWanted> = wanted.into_iter().map(|(_, wanted)| wanted).collect();
-        let mut looking = Looking { asker, share, left: wanted.into_iter().enumerate() };
+        let mut lookup = Looking { asker, share, left: wanted.into_iter().enumerate() };
         let mut left = self.clients.turns.left();
-        if !self.look_on(&mut looking, &mut left, effects) {
-            self.data.lookings.0.push_back(looking);
+        if !self.look_on(&mut lookup, &mut left, effects) {
+            self.data.lookings.0.push_back(lookup);
         }
         self.clients.turns.set_left(left);
     }
@@ -151,17 +151,17 @@ impl ShardHost {
     /// Continues the pending lookups within this iteration's budget.
     pub(crate) fn poll_lookings(&mut self, effects: &mut Effects<Mail>) {
         let mut left = Allowance::new(self.clients.turns.steps());
-        while let Some(mut looking) = self.data.lookings.0.pop_front() {
-            if !self.look_on(&mut looking, &mut left, effects) {
-                self.data.lookings.0.push_front(looking);
+        while let Some(mut lookup) = self.data.lookings.0.pop_front() {
+            if !self.look_on(&mut lookup, &mut left, effects) {
+                self.data.lookings.0.push_front(lookup);
                 return;
             }
         }
     }
 
     /// Starts lookups while there is budget. Returns whether all lookups of the sub-request have been started.
-    fn look_on(&mut self, looking: &mut Looking, left: &mut Allowance, effects: &mut Effects<Mail>) -> bool {
-        let Looking { asker, share, left: wanted } = looking;
+    fn look_on(&mut self, lookup: &mut Looking, left: &mut Allowance, effects: &mut Effects<Mail>) -> bool {
+        let Looking { asker, share, left: wanted } = lookup;
         while left.is_left() {
             let Some((place, wanted)) = wanted.next() else { return true };
             // A search by timestamp may have to decompress a batch.
@@ -218,8 +218,8 @@ impl ShardHost {
         // This replica was paused or has just learned of a newer leader, so others may have committed more. The new leader is known here
         // only at the end of this iteration.
         let leads = self.state.cluster.as_ref().is_some_and(|cluster| cluster.replicas.leads(partition));
-        let has_lost_it = !here.is_leading() && !leads && self.state.catalog.is_replicated(partition);
-        if position == Position::End && has_lost_it {
+        let has_lost_leadership = !here.is_leading() && !leads && self.state.catalog.is_replicated(partition);
+        if position == Position::End && has_lost_leadership {
             return Some(Err(Reason::NotLeader));
         }
         let timestamp = match position {

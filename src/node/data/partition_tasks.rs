@@ -61,18 +61,19 @@ fn producers_of(partition: &Partition) -> Vec<ProducerTold> {
         transactions.open().map(|open| (open.producer, (open.epoch, None))).collect();
     let numbered = partition.producers().snapshot().into_iter();
     known.extend(numbered.map(|it| (it.producer, (it.epoch, it.batches.last().map(|batch| batch.last)))));
-    let told = |(producer, (epoch, sequence)): (ProducerId, (ProducerEpoch, Option<ProducerSequence>))| {
-        let marker = transactions.last_marker(producer);
-        let newest = marker.map_or(epoch, |marker| marker.epoch.max(epoch));
-        ProducerTold {
-            producer,
-            epoch: newest,
-            sequence: sequence.filter(|_| newest == epoch).unwrap_or(ProducerSequence(-1)),
-            coordinator_epoch: marker.map_or(LeaderEpoch(-1), |marker| marker.decided.epoch),
-            open_since: transactions.open_of(producer).map(|open| open.first),
-        }
-    };
-    known.into_iter().map(told).collect()
+    let to_state =
+        |(producer, (epoch, sequence)): (ProducerId, (ProducerEpoch, Option<ProducerSequence>))| {
+            let marker = transactions.last_marker(producer);
+            let newest = marker.map_or(epoch, |marker| marker.epoch.max(epoch));
+            ProducerTold {
+                producer,
+                epoch: newest,
+                sequence: sequence.filter(|_| newest == epoch).unwrap_or(ProducerSequence(-1)),
+                coordinator_epoch: marker.map_or(LeaderEpoch(-1), |marker| marker.decided.epoch),
+                open_since: transactions.open_of(producer).map(|open| open.first),
+            }
+        };
+    known.into_iter().map(to_state).collect()
 }
 
 /// The result of a task, or the reason why it failed.
@@ -123,11 +124,11 @@ impl ShardHost {
     ) -> Flow {
         let here = self.state.identity.shard;
         let missing = tasks.len();
-        let mut shares: BTreeMap<ShardId, Vec<(u32, PartitionId, PartitionTask)>> = BTreeMap::new();
-        for (place, &(partition, task)) in (0_u32..).zip(&tasks) {
-            shares.entry(self.state.owner(partition)).or_default().push((place, partition, task));
+        let mut sub_requests: BTreeMap<ShardId, Vec<(u32, PartitionId, PartitionTask)>> = BTreeMap::new();
+        for (index, &(partition, task)) in (0_u32..).zip(&tasks) {
+            sub_requests.entry(self.state.owner(partition)).or_default().push((index, partition, task));
         }
-        let mut others = shares.keys().filter(|&&shard| shard != here);
+        let mut others = sub_requests.keys().filter(|&&shard| shard != here);
         if let Some(&full) = others.find(|&&shard| !self.peers.has_room(shard, Asking::Request)) {
             self.peers.stall(full, Asking::Request, from.connection);
             return Flow::Wait;
@@ -141,7 +142,7 @@ impl ShardHost {
             parts: vec![Err(Reason::TimedOut); missing],
             missing,
         }));
-        for (shard, tasks) in shares {
+        for (shard, tasks) in sub_requests {
             if shard == here {
                 self.do_tasks_here(here, number, &tasks, effects);
             } else {
@@ -160,12 +161,12 @@ impl ShardHost {
         tasks: &[(u32, PartitionId, PartitionTask)],
         effects: &mut Effects<Mail>,
     ) {
-        let parts = tasks.iter().map(|&(place, ..)| (place, Err(Reason::TimedOut))).collect();
-        let share = LocalTasks { shard, request, parts, missing: tasks.len() };
-        let number = self.requests.insert(Waiting::LocalTasks(share));
-        for (place, &(_, partition, task)) in tasks.iter().enumerate() {
-            if let Some(result) = self.do_task(number, place, partition, task).transpose() {
-                self.handle_task_done(number, place, result, effects);
+        let parts = tasks.iter().map(|&(index, ..)| (index, Err(Reason::TimedOut))).collect();
+        let sub_request = LocalTasks { shard, request, parts, missing: tasks.len() };
+        let number = self.requests.insert(Waiting::LocalTasks(sub_request));
+        for (index, &(_, partition, task)) in tasks.iter().enumerate() {
+            if let Some(result) = self.do_task(number, index, partition, task).transpose() {
+                self.handle_task_done(number, index, result, effects);
             }
         }
     }
@@ -174,7 +175,7 @@ impl ShardHost {
     fn do_task(
         &mut self,
         number: RequestNumber,
-        place: usize,
+        index: usize,
         id: PartitionId,
         task: PartitionTask,
     ) -> Result<Option<TaskDone>, Reason> {
@@ -194,8 +195,8 @@ impl ShardHost {
                 let offset = offset.unwrap_or(partition.high_watermark());
                 let log_start = partition.log_start();
                 if offset > log_start {
-                    self.state.store.move_log_start(id, offset, Some(ticket(number, place)))?;
-                } else if !self.state.store.wait_for_deletion(id, offset, ticket(number, place))? {
+                    self.state.store.move_log_start(id, offset, Some(ticket(number, index)))?;
+                } else if !self.state.store.wait_for_deletion(id, offset, ticket(number, index))? {
                     return Ok(Some(TaskDone::LogStart(log_start)));
                 }
                 Ok(None)
@@ -207,30 +208,30 @@ impl ShardHost {
     pub(crate) fn handle_records_deleted(
         &mut self,
         number: RequestNumber,
-        place: usize,
+        index: usize,
         result: Result<Appended, PartError>,
         effects: &mut Effects<Mail>,
     ) {
         let result = result.map(|moved| TaskDone::LogStart(moved.log_start)).map_err(PartError::for_broker);
-        self.handle_task_done(number, place, result, effects);
+        self.handle_task_done(number, index, result, effects);
     }
 
     fn handle_task_done(
         &mut self,
         number: RequestNumber,
-        place: usize,
+        index: usize,
         result: TaskResult,
         effects: &mut Effects<Mail>,
     ) {
-        let Some(Waiting::LocalTasks(share)) = self.requests.get_mut(number) else {
+        let Some(Waiting::LocalTasks(sub_request)) = self.requests.get_mut(number) else {
             unreachable!("a task was done twice");
         };
-        share.parts[place].1 = result;
-        share.missing -= 1;
-        if share.missing == 0
-            && let Some(Waiting::LocalTasks(share)) = self.requests.remove(number)
+        sub_request.parts[index].1 = result;
+        sub_request.missing -= 1;
+        if sub_request.missing == 0
+            && let Some(Waiting::LocalTasks(sub_request)) = self.requests.remove(number)
         {
-            let LocalTasks { shard, request, parts, .. } = share;
+            let LocalTasks { shard, request, parts, .. } = sub_request;
             if shard == self.state.identity.shard {
                 self.handle_tasks_done(request, parts);
             } else {
@@ -245,8 +246,8 @@ impl ShardHost {
             unreachable!("a share of tasks came twice");
         };
         gather.missing -= parts.len();
-        for (place, result) in parts {
-            gather.parts[place as usize] = result;
+        for (index, result) in parts {
+            gather.parts[index as usize] = result;
         }
         if gather.missing == 0
             && let Some(Waiting::Tasks(TaskGather { reply, change, parts, .. })) =

@@ -197,7 +197,7 @@ impl ShardHost {
         let number = self.requests.next_number();
         let mut missing = 0;
         let mut parts = Vec::with_capacity(batches.len());
-        for (place, ForwardedBatch { place: theirs, partition, order, sender, batch, arrived }) in
+        for (place, ForwardedBatch { place: origin_index, partition, order, sender, batch, arrived }) in
             batches.iter().enumerate()
         {
             self.trace_received(*arrived);
@@ -211,7 +211,7 @@ impl ShardHost {
             );
             missing += usize::from(result.is_none());
             let result = result.unwrap_or(ProducedPart::UNHEARD.result);
-            parts.push((*theirs, ProducedPart { result, append_time, log_start }));
+            parts.push((*origin_index, ProducedPart { result, append_time, log_start }));
         }
         if missing > 0 {
             let waiting = Waiting::RemoteProduce(RemoteProduce { shard, request, parts, missing });
@@ -450,7 +450,7 @@ impl ShardHost {
 impl ShardState {
     /// Whether another node is known to lead a partition.
     pub(crate) fn is_left_to_others(&self, partition: PartitionId) -> bool {
-        let is_led_here = self.store.partition(partition).is_some_and(|copy| copy.is_led_here());
+        let is_led_here = self.store.partition(partition).is_some_and(|replica| replica.is_led_here());
         !is_led_here && matches!(self.led_elsewhere(partition), Ok(Some(_)))
     }
 }

@@ -40,13 +40,13 @@ impl ShardHost {
     pub(crate) fn read_segments(
         &mut self,
         here: LocalFetch,
-        places: &[usize],
+        indexes: &[usize],
         room: usize,
         effects: &mut Effects<Mail>,
     ) {
-        let room = room / places.len();
+        let room = room / indexes.len();
         let wanted: Vec<(usize, FetchPart)> =
-            places.iter().map(|&place| (place, here.parts[place].1)).collect();
+            indexes.iter().map(|&place| (place, here.parts[place].1)).collect();
         let forgotten =
             wanted.iter().map(|(place, part)| (*place, self.state.last_forgotten(part))).collect();
         let reading = FetchReading { here, found: BTreeMap::new(), forgotten, missing: 0, room };

@@ -152,9 +152,10 @@ impl ShardHost {
                 self.handle_group_answer(number, place, request.refuse(GroupError::NotCoordinator));
             } else {
                 // Without the offsets topic there are no groups, and this request creates none.
-                let mut nobody = Coordinator::new(now, self.groups.settings.clone(), 0);
-                nobody.handle(now, Ticket(0), request, &self.authorizer().judge());
-                let (_, answer) = nobody.poll_answer().expect("nothing has to be written for that");
+                let mut empty_coordinator = Coordinator::new(now, self.groups.settings.clone(), 0);
+                empty_coordinator.handle(now, Ticket(0), request, &self.authorizer().judge());
+                let (_, answer) =
+                    empty_coordinator.poll_answer().expect("nothing has to be written for that");
                 self.handle_group_answer(number, place, answer);
             }
             return;
@@ -178,8 +179,8 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         if shard == self.state.identity.shard {
-            let asker = Asker::Shard { shard, request, place };
-            self.ask_coordinator(now, asker, partition, ask, effects);
+            let sender = Asker::Shard { shard, request, place };
+            self.ask_coordinator(now, sender, partition, ask, effects);
         } else {
             self.groups.post.push(shard, GroupPost::Ask { request, place, partition, ask });
         }
@@ -189,18 +190,18 @@ impl ShardHost {
     pub(super) fn ask_now(
         &mut self,
         now: Now,
-        asker: Asker,
+        sender: Asker,
         partition: Option<PartitionIndex>,
         ask: Request,
         effects: &mut Effects<Mail>,
     ) {
         if self.groups.is_closing {
-            self.answer_asker(asker, ask.refuse(GroupError::Unavailable));
+            self.answer_asker(sender, ask.refuse(GroupError::Unavailable));
             return;
         }
         let Some(partition) = partition else {
             let Request::List(list) = ask else { unreachable!("only lists are of all coordinators") };
-            self.answer_asker(asker, Answer::List(self.list_here(&list)));
+            self.answer_asker(sender, Answer::List(self.list_here(&list)));
             return;
         };
         self.take_slots(now);
@@ -215,25 +216,25 @@ impl ShardHost {
             && commit.offsets.iter().any(|offset| !topics.has(&offset.topic, offset.partition))
         {
             // Consumers fail permanently if they are told that the partition does not exist.
-            self.answer_asker(asker, ask.refuse(GroupError::Loading));
+            self.answer_asker(sender, ask.refuse(GroupError::Loading));
             return;
         }
         let held: usize = self.groups.slots.open.values().map(Slot::held_bytes).sum();
         let Some(slot) = self.groups.slots.open.get_mut(&partition) else {
-            self.answer_asker(asker, ask.refuse(GroupError::NotCoordinator));
+            self.answer_asker(sender, ask.refuse(GroupError::NotCoordinator));
             return;
         };
         if let Err(error) = slot.serving() {
             if let Request::EndTransaction(marker) = &ask {
                 self.groups.note_missed(partition, marker);
             }
-            self.answer_asker(asker, ask.refuse(error));
+            self.answer_asker(sender, ask.refuse(error));
             return;
         }
         let Some(coordinator) = slot.coordinator() else { return };
         self.groups.tickets += 1;
         let ticket = Ticket(self.groups.tickets);
-        self.groups.askers.insert(ticket, (asker, ask.wants_stable()));
+        self.groups.askers.insert(ticket, (sender, ask.wants_stable()));
         coordinator.set_room(GROUPS_BYTES_MAX.saturating_sub(held));
         coordinator.set_may_lack_topics(may_lack_topics);
         coordinator.handle(now, ticket, ask, &topics);
@@ -241,8 +242,8 @@ impl ShardHost {
     }
 
     /// Sends a response to the sender of the request.
-    pub(super) fn answer_asker(&mut self, asker: Asker, answer: Answer) {
-        let (shard, request, place) = match asker {
+    pub(super) fn answer_asker(&mut self, sender: Asker, answer: Answer) {
+        let (shard, request, place) = match sender {
             Asker::Shard { shard, request, place } => (shard, request, place),
             Asker::Marker(number) if answer == Answer::EndTransaction(Ok(())) => {
                 return self.transactions.answer_number(number, TransactionAnswer::Marked);

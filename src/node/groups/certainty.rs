@@ -14,9 +14,9 @@ pub(super) type Told = (Asker, Vec<TopicOffsets>);
 
 impl ShardHost {
     /// Responds with the offsets of a group stored in partition `id`, as soon as this node's leadership of it is confirmed.
-    pub(super) fn answer_when_certain(&mut self, now: Mono, id: PartitionId, told: Told) {
+    pub(super) fn answer_when_certain(&mut self, now: Mono, id: PartitionId, held: Told) {
         let released =
-            self.groups.uncertain.hold(now, self.state.cluster.as_mut(), &self.state.store, id, told);
+            self.groups.uncertain.hold(now, self.state.cluster.as_mut(), &self.state.store, id, held);
         self.tell_offsets(released);
     }
 
@@ -32,9 +32,9 @@ impl ShardHost {
     }
 
     fn tell_offsets(&mut self, released: impl IntoIterator<Item = Released<Told>>) {
-        for Released { answer: (asker, offsets), holds } in released {
+        for Released { answer: (sender, offsets), holds } in released {
             self.answer_asker(
-                asker,
+                sender,
                 Answer::FetchOffsets(holds.then_some(offsets).ok_or(GroupError::NotCoordinator)),
             );
         }

@@ -100,19 +100,20 @@ impl ShardHost {
         original: &Original,
         request: &Request,
     ) -> bool {
-        let Some(question) = self.state.cluster.as_mut().map(|cluster| cluster.remote.next_number()) else {
+        let Some(remote_number) = self.state.cluster.as_mut().map(|cluster| cluster.remote.next_number())
+        else {
             return false;
         };
         let Original { form, body } = original;
-        let ask = AskGroup { request: question, api: form.api(), correlation: form.correlation() };
+        let ask = AskGroup { request: remote_number, api: form.api(), correlation: form.correlation() };
         let waits_for_members = matches!(request, Request::Join(_) | Request::Sync(_));
         let due = now.mono + if waits_for_members { MEMBERS_COME_WITHIN } else { ANSWERED_WITHIN };
         let is_sent =
-            self.send_to_any(peer, Some((question, due)), encode(Kind::AskGroup, &ask, [body.clone()]));
+            self.send_to_any(peer, Some((remote_number, due)), encode(Kind::AskGroup, &ask, [body.clone()]));
         let Some(cluster) = self.state.cluster.as_mut().filter(|_| is_sent) else { return false };
-        let otherwise = request.refuse(GroupError::NotCoordinator);
-        let waiting = WaitingForGroup { request: number, place, otherwise };
-        cluster.remote.insert(question, peer, due, RemoteRequest::Group(waiting));
+        let fallback = request.refuse(GroupError::NotCoordinator);
+        let waiting = WaitingForGroup { request: number, place, otherwise: fallback };
+        cluster.remote.insert(remote_number, peer, due, RemoteRequest::Group(waiting));
         true
     }
 
@@ -131,7 +132,7 @@ impl ShardHost {
             return self.state.answer_other_node(from, request, Bytes::new());
         };
         let form = native::Form::new(api, correlation);
-        let asker = Asker::Node { peer: from, request, form };
+        let sender = Asker::Node { peer: from, request, form };
         let partitions = self.state.catalog.by_name(OFFSETS_TOPIC).map(|topic| topic.partitions);
         match (ask, partitions) {
             (Request::List(ListGroups { prefix, .. }), _) => {
@@ -139,10 +140,10 @@ impl ShardHost {
             }
             (ask, Some(partitions)) => {
                 let partition = ask.group().map(|group| PartitionIndex(partition_of(group, partitions)));
-                self.ask_coordinator(now, asker, partition, ask, effects);
+                self.ask_coordinator(now, sender, partition, ask, effects);
             }
             // The offsets topic is new, and this node does not know it yet.
-            (ask, None) => self.answer_asker(asker, ask.refuse(GroupError::NotCoordinator)),
+            (ask, None) => self.answer_asker(sender, ask.refuse(GroupError::NotCoordinator)),
         }
     }
 
@@ -166,8 +167,8 @@ impl ShardHost {
 
     /// Handles a missing or invalid response of another node: the client is told to look for another coordinator.
     pub(crate) fn handle_group_unanswered(&mut self, waiting: WaitingForGroup) {
-        let WaitingForGroup { request, place, otherwise } = waiting;
-        self.handle_group_answer(request, place, otherwise);
+        let WaitingForGroup { request, place, otherwise: fallback } = waiting;
+        self.handle_group_answer(request, place, fallback);
     }
 }
 

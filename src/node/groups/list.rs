@@ -135,8 +135,8 @@ impl GroupList {
     }
 
     /// Handles the next page of a shard's groups.
-    pub(super) fn handle_part(&mut self, place: u32, part: Result<Vec<GroupSummary>, GroupError>) {
-        let source = &mut self.sources[place as usize];
+    pub(super) fn handle_part(&mut self, position: u32, part: Result<Vec<GroupSummary>, GroupError>) {
+        let source = &mut self.sources[position as usize];
         source.state = State::Over;
         match part {
             Ok(groups) => {
@@ -150,8 +150,8 @@ impl GroupList {
     }
 
     /// Handles all groups that a shard of another node coordinates, encoded as a frame for the client.
-    pub(super) fn handle_frame(&mut self, place: u32, frame: &Bytes) {
-        let source = &mut self.sources[place as usize];
+    pub(super) fn handle_frame(&mut self, position: u32, frame: &Bytes) {
+        let source = &mut self.sources[position as usize];
         source.state = State::Over;
         match native::listings(frame) {
             Ok(groups) => {
@@ -203,23 +203,24 @@ impl GroupList {
 
     /// Returns the requests for the next pages, each with its position and target shard.
     pub(super) fn poll_questions(&mut self) -> Vec<(u32, ShardId, Request)> {
-        let mut questions = Vec::new();
+        let mut requests = Vec::new();
         let sources = (0..).zip(&mut self.sources).filter(|_| self.error.is_none());
-        for (place, source) in sources.filter(|(_, source)| source.groups.is_empty()) {
+        for (position, source) in sources.filter(|(_, source)| source.groups.is_empty()) {
             if let (Some(shard), State::ToAsk(after)) = (source.shard, &mut source.state) {
                 let list = ListGroups { prefix: self.prefix.clone(), after: after.take() };
                 source.state = State::Asked;
-                questions.push((place, shard, Request::List(list)));
+                requests.push((position, shard, Request::List(list)));
             }
         }
-        questions
+        requests
     }
 
     /// Marks the listing as queued if it can make progress and is not queued yet. Returns whether the caller has to enqueue it.
     pub(super) fn get_in_line(&mut self) -> bool {
-        let is_to_ask = |source: &Source| source.groups.is_empty() && matches!(source.state, State::ToAsk(_));
-        let can_go_on = self.can_tell() || self.error.is_none() && self.sources.iter().any(is_to_ask);
-        can_go_on && !core::mem::replace(&mut self.is_in_line, true)
+        let needs_request =
+            |source: &Source| source.groups.is_empty() && matches!(source.state, State::ToAsk(_));
+        let can_continue = self.can_tell() || self.error.is_none() && self.sources.iter().any(needs_request);
+        can_continue && !core::mem::replace(&mut self.is_in_line, true)
     }
 
     /// Marks the listing as no longer queued.
@@ -290,23 +291,23 @@ impl ShardHost {
                 }
             },
         }
-        for (place, shard, part) in list.poll_questions() {
-            self.ask_shard(now, shard, (number, place), None, part, effects);
+        for (position, shard, part) in list.poll_questions() {
+            self.ask_shard(now, shard, (number, position), None, part, effects);
         }
     }
 
     /// Sends the result of a completed or failed listing.
     pub(super) fn finish_list(&mut self, list: GroupList) {
-        let told = list.error.map_or(Ok(list.told), Err);
+        let listed_groups = list.error.map_or(Ok(list.told), Err);
         match list.reader {
             Reader::Client(Reply { key, form }) => {
-                self.answer(key, form.listing(told));
+                self.answer(key, form.listing(listed_groups));
                 if self.groups.lists.end(key.connection) {
                     self.clients.turns.postpone(key.connection);
                 }
             }
             Reader::Node { peer, request, form } => {
-                self.state.answer_other_node(peer, request, form.listing(told));
+                self.state.answer_other_node(peer, request, form.listing(listed_groups));
             }
         }
     }
@@ -320,15 +321,15 @@ impl ShardHost {
                 next.insert(first.group.clone(), (first, groups));
             }
         }
-        let mut told = Vec::new();
-        while told.len() < GROUPS_AT_ONCE
+        let mut listed_groups = Vec::new();
+        while listed_groups.len() < GROUPS_AT_ONCE
             && let Some((_, (group, mut groups))) = next.pop_first()
         {
-            told.push(group);
+            listed_groups.push(group);
             if let Some(behind) = groups.next() {
                 next.insert(behind.group.clone(), (behind, groups));
             }
         }
-        Ok(told)
+        Ok(listed_groups)
     }
 }

@@ -341,8 +341,8 @@ impl ShardHost {
                 let slots = self.groups.slots.open.values().filter(|_| !self.groups.is_closing);
                 self.groups.deadline = slots.filter_map(Slot::deadline).min();
             }
-            let has_gone_on = self.go_on_with_answers(now, &mut left_for_answers, effects);
-            if !has_gone_on && !self.work_for_groups(now, &mut left) {
+            let has_progressed = self.go_on_with_answers(now, &mut left_for_answers, effects);
+            if !has_progressed && !self.work_for_groups(now, &mut left) {
                 break;
             }
         }

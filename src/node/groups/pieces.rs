@@ -84,7 +84,7 @@ impl ShardHost {
     pub(super) fn ask_coordinator(
         &mut self,
         now: Now,
-        asker: Asker,
+        sender: Asker,
         partition: Option<PartitionIndex>,
         ask: Request,
         effects: &mut Effects<Mail>,
@@ -92,9 +92,9 @@ impl ShardHost {
         let pieces = &mut self.groups.pieces;
         if self.groups.is_closing || pieces.asked.is_empty() && pieces.left.is_left() {
             pieces.left.spend(ask.steps());
-            self.ask_now(now, asker, partition, ask, effects);
+            self.ask_now(now, sender, partition, ask, effects);
         } else {
-            pieces.asked.push_back((asker, partition, ask));
+            pieces.asked.push_back((sender, partition, ask));
         }
     }
 
@@ -103,10 +103,10 @@ impl ShardHost {
         self.groups.pieces.renew(self.clients.turns.steps());
         // During shutdown, all requests are rejected immediately.
         while (self.groups.pieces.left.is_left() || self.groups.is_closing)
-            && let Some((asker, partition, ask)) = self.groups.pieces.asked.pop_front()
+            && let Some((sender, partition, ask)) = self.groups.pieces.asked.pop_front()
         {
             self.groups.pieces.left.spend(ask.steps());
-            self.ask_now(now, asker, partition, ask, effects);
+            self.ask_now(now, sender, partition, ask, effects);
         }
     }
 
@@ -120,14 +120,14 @@ impl ShardHost {
     ) {
         while left.is_left()
             && let Some(Waiting::Groups(GroupGather::Several(several))) = self.requests.get_mut(number)
-            && let Some((place, question)) = several.poll_question()
+            && let Some((position, group_request)) = several.poll_question()
         {
             left.spend(QUESTION_STEPS);
-            match self.refuse_question(number, &question) {
-                Some(refusal) => self.handle_group_answer(number, place, question.refuse(refusal)),
+            match self.refuse_question(number, &group_request) {
+                Some(refusal) => self.handle_group_answer(number, position, group_request.refuse(refusal)),
                 None => {
-                    self.audit_question(number, place, &question);
-                    self.route_question(now, number, place, question, effects);
+                    self.audit_question(number, position, &group_request);
+                    self.route_question(now, number, position, group_request, effects);
                 }
             }
         }
@@ -135,31 +135,31 @@ impl ShardHost {
     }
 
     /// Begins the audit line for one group of a multi-group request.
-    fn audit_question(&mut self, number: RequestNumber, place: u32, question: &Request) {
+    fn audit_question(&mut self, number: RequestNumber, position: u32, group_request: &Request) {
         let Some(Waiting::Groups(GroupGather::Several(several))) = self.requests.get(number) else { return };
-        let change = PendingChange::begin(self, &several.from, || audit::describe(question));
+        let change = PendingChange::begin(self, &several.from, || audit::describe(group_request));
         if let Some(Waiting::Groups(GroupGather::Several(several))) = self.requests.get_mut(number) {
-            several.changes.insert(place, change);
+            several.changes.insert(position, change);
         }
     }
 
     /// Returns an error if the client of a multi-group request is not authorized for this per-group request.
-    fn refuse_question(&self, number: RequestNumber, question: &Request) -> Option<GroupError> {
+    fn refuse_question(&self, number: RequestNumber, group_request: &Request) -> Option<GroupError> {
         let Some(Waiting::Groups(GroupGather::Several(several))) = self.requests.get(number) else {
             return None;
         };
-        several.reply().form.refuse_group_question(self, question)
+        several.reply().form.refuse_group_question(self, group_request)
     }
 
     /// Responds to a multi-group request if it is complete, or queues it if it can continue.
     pub(super) fn settle_answers(&mut self, number: RequestNumber) {
         let Some(Waiting::Groups(gather)) = self.requests.get_mut(number) else { return };
-        let (is_over, gets_in_line) = match gather {
+        let (is_over, needs_queueing) = match gather {
             GroupGather::One { .. } => return,
             GroupGather::Several(several) => (several.is_over(), several.get_in_line()),
             GroupGather::List(list) => (list.is_over(), list.get_in_line()),
         };
-        if gets_in_line {
+        if needs_queueing {
             self.groups.pieces.going.push_back(number);
         }
         if is_over {

@@ -52,11 +52,11 @@ impl ShardHost {
         letter: Letter<GroupPost>,
         effects: &mut Effects<Mail>,
     ) {
-        for line in self.groups.post.open(from, letter) {
-            match line {
+        for message in self.groups.post.open(from, letter) {
+            match message {
                 GroupPost::Ask { request, place, partition, ask } => {
-                    let asker = Asker::Shard { shard: from, request, place };
-                    self.ask_coordinator(now, asker, partition, ask, effects);
+                    let sender = Asker::Shard { shard: from, request, place };
+                    self.ask_coordinator(now, sender, partition, ask, effects);
                 }
                 GroupPost::Answer { request, place, answer } => {
                     self.handle_group_answer(request, place, answer);

@@ -57,17 +57,17 @@ impl SeveralAnswers {
         if self.has_asked_all || self.answers.len() == UNDER_WAY_MAX {
             return None;
         }
-        let Some(question) = self.reply.form.next_group_question() else {
+        let Some(request) = self.reply.form.next_group_question() else {
             self.has_asked_all = true;
             return None;
         };
-        let place = self.told + self.answers.len() as u32;
+        let position = self.told + self.answers.len() as u32;
         self.answers.push_back(None);
-        Some((place, question))
+        Some((position, request))
     }
 
-    pub(super) fn take_change(&mut self, place: u32) -> PendingChange {
-        self.changes.remove(&place).unwrap_or_default()
+    pub(super) fn take_change(&mut self, position: u32) -> PendingChange {
+        self.changes.remove(&position).unwrap_or_default()
     }
 
     /// Stops sending requests, because the client has disconnected.
@@ -76,8 +76,8 @@ impl SeveralAnswers {
     }
 
     /// Handles a coordinator's response. The client gets only what it is authorized to see.
-    pub(super) fn handle_answer(&mut self, place: u32, answer: Answer, judge: Judge<'_>) {
-        self.answers[(place - self.told) as usize] = Some(answer);
+    pub(super) fn handle_answer(&mut self, position: u32, answer: Answer, judge: Judge<'_>) {
+        self.answers[(position - self.told) as usize] = Some(answer);
         while let Some(answer) = self.answers.pop_front_if(|answer| answer.is_some()).flatten() {
             self.reply.form.tell_of_group(&answer, judge);
             self.told += 1;
@@ -96,8 +96,8 @@ impl SeveralAnswers {
 
     /// Marks the request as queued if it can send more and is not queued yet. Returns whether the caller has to enqueue it.
     pub(super) fn get_in_line(&mut self) -> bool {
-        let can_go_on = !self.has_asked_all && self.answers.len() < UNDER_WAY_MAX;
-        can_go_on && !core::mem::replace(&mut self.is_in_line, true)
+        let can_continue = !self.has_asked_all && self.answers.len() < UNDER_WAY_MAX;
+        can_continue && !core::mem::replace(&mut self.is_in_line, true)
     }
 
     /// Marks the request as no longer queued.

@@ -59,8 +59,8 @@ impl ShardHost {
             (GroupState::default(), None)
         });
         for (ticket, answer) in closed.into_values().flat_map(|slot| slot.give_up(now)) {
-            if let Some((asker, _)) = self.groups.askers.remove(&ticket) {
-                self.answer_asker(asker, answer);
+            if let Some((sender, _)) = self.groups.askers.remove(&ticket) {
+                self.answer_asker(sender, answer);
             }
         }
     }
@@ -93,12 +93,12 @@ impl ShardHost {
     fn end_topic_creation(&mut self, now: Now, effects: &mut Effects<Mail>) {
         self.groups.topic_creation.is_decided = false;
         // Another shard may have created the topic concurrently and received its decision first.
-        let is_there = self.state.catalog.by_name(OFFSETS_TOPIC).is_some();
-        for (number, place, request) in core::mem::take(&mut self.groups.topic_creation.questions) {
-            if is_there {
-                self.route_question(now, number, place, request, effects);
+        let exists = self.state.catalog.by_name(OFFSETS_TOPIC).is_some();
+        for (number, position, request) in core::mem::take(&mut self.groups.topic_creation.questions) {
+            if exists {
+                self.route_question(now, number, position, request, effects);
             } else {
-                self.handle_group_answer(number, place, request.refuse(GroupError::Unavailable));
+                self.handle_group_answer(number, position, request.refuse(GroupError::Unavailable));
             }
         }
     }
@@ -113,8 +113,8 @@ impl ShardHost {
                 self.groups.touched.insert(index);
             }
         }
-        for (number, place, request) in core::mem::take(&mut self.groups.topic_creation.questions) {
-            self.handle_group_answer(number, place, request.refuse(GroupError::Unavailable));
+        for (number, position, request) in core::mem::take(&mut self.groups.topic_creation.questions) {
+            self.handle_group_answer(number, position, request.refuse(GroupError::Unavailable));
         }
         self.give_up_group_requests(now.mono, effects);
     }

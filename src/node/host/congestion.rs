@@ -180,10 +180,10 @@ impl Congestion {
     /// Called when the next request of `connection` has to wait for another shard. If it was already admitted here, it does not queue here
     /// again: it would otherwise alternate between the two queues for as long as both shards are busy.
     pub(crate) fn keep_turn(&mut self, connection: ConnectionId) {
-        let has_turn = |admitted: &mut Admitted| {
+        let is_admitted = |admitted: &mut Admitted| {
             admitted.connection == connection && (!admitted.is_served || admitted.is_overdue)
         };
-        if self.admitted.take_if(has_turn).is_some() {
+        if self.admitted.take_if(is_admitted).is_some() {
             self.passed.insert(connection);
         }
     }
@@ -205,8 +205,8 @@ impl Congestion {
     }
 
     /// Queues forwarded batches.
-    fn hold(&mut self, now: Mono, sent_on: SentOn, demand: Demand) {
-        let who = Who::SentOn(sent_on);
+    fn hold(&mut self, now: Mono, forwarded: SentOn, demand: Demand) {
+        let who = Who::SentOn(forwarded);
         self.sent_on_bytes += who.held_bytes();
         self.push(now, who, demand);
     }
@@ -333,9 +333,9 @@ impl ShardHost {
         }
     }
 
-    /// Queues `sent_on` until its demand fits.
-    fn hold(&mut self, now: Now, sent_on: SentOn, demand: Demand, effects: &mut Effects<Mail>) {
-        self.data.congestion.hold(now.mono, sent_on, demand);
+    /// Queues `forwarded` until its demand fits.
+    fn hold(&mut self, now: Now, forwarded: SentOn, demand: Demand, effects: &mut Effects<Mail>) {
+        self.data.congestion.hold(now.mono, forwarded, demand);
         while let Some(who) = self.data.congestion.take_excess() {
             self.resume_producer(now, who, effects);
         }

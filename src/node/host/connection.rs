@@ -339,16 +339,16 @@ impl Connection {
 
     /// Starts whatever is possible: a send if responses are ready and none is in flight, a receive if there is credit and frame budget, or
     /// the close if nothing is left to do.
-    pub fn poll<M>(&mut self, now: Mono, room: &mut FrameRoom, effects: &mut Effects<M>) {
+    pub fn poll<M>(&mut self, now: Mono, budget: &mut FrameRoom, effects: &mut Effects<M>) {
         self.poll_send(now, effects);
-        self.poll_room(room);
+        self.poll_room(budget);
         if self.phase == Phase::Closing {
             if self.is_idle() && !self.close_asked && self.admission.may_leave(now) {
                 self.close_asked = true;
                 effects.push(Effect::Close { connection: self.client.connection });
             }
         } else if !self.receiving && !self.stalled && self.has_credit() {
-            self.poll_receive(now, room, effects);
+            self.poll_receive(now, budget, effects);
         }
     }
 
@@ -392,7 +392,7 @@ impl Connection {
     }
 
     /// Updates the frame budget, which is held as long as all or part of a large frame is buffered.
-    fn poll_room(&mut self, room: &mut FrameRoom) {
+    fn poll_room(&mut self, budget: &mut FrameRoom) {
         if !self.has_asked_room || self.receiving {
             return;
         }
@@ -401,29 +401,29 @@ impl Connection {
         match self.large_frame_bytes().filter(|_| !is_next) {
             None => {
                 self.has_asked_room = false;
-                room.give_back(self.client.connection);
+                budget.give_back(self.client.connection);
             }
             Some(frame_bytes) if frame_bytes <= self.received.len() => {
-                room.handle_whole(self.client.connection);
+                budget.handle_whole(self.client.connection);
             }
             Some(_) => {}
         }
     }
 
     /// Receives into a buffer of the event loop, or directly into a large frame's buffer if there is budget for it.
-    fn poll_receive<M>(&mut self, now: Mono, room: &mut FrameRoom, effects: &mut Effects<M>) {
+    fn poll_receive<M>(&mut self, now: Mono, budget: &mut FrameRoom, effects: &mut Effects<M>) {
         let rest = self.large_frame_bytes().filter(|&frame_bytes| frame_bytes > self.received.len());
         let into = match rest {
             None => None,
             Some(frame_bytes) => {
                 (self.has_asked_room, self.has_next_frame) = (true, false);
-                if !room.ask(self.client.connection, frame_bytes, now) {
+                if !budget.ask(self.client.connection, frame_bytes, now) {
                     return;
                 }
                 let mut into = self.take_received();
                 self.lent_bytes = into.len();
                 into.reserve(buffer_bytes(frame_bytes, into.len()) - into.len());
-                room.hold(self.client.connection, frame_bytes, into.capacity(), now);
+                budget.hold(self.client.connection, frame_bytes, into.capacity(), now);
                 Some(into)
             }
         };
@@ -474,9 +474,9 @@ mod tests {
     }
 
     /// Polls, and gives the capacity of the buffer that it wants to receive into; none if it is not read.
-    fn poll(connection: &mut Connection, room: &mut FrameRoom) -> Option<usize> {
+    fn poll(connection: &mut Connection, budget: &mut FrameRoom) -> Option<usize> {
         let mut effects: Effects<()> = Vec::new();
-        connection.poll(Mono(0), room, &mut effects);
+        connection.poll(Mono(0), budget, &mut effects);
         match effects.pop() {
             Some(Effect::Receive { into, .. }) => Some(into.map_or(0, |into| into.capacity())),
             _ => None,
@@ -485,9 +485,9 @@ mod tests {
 
     #[test]
     fn large_frames_that_stall_hold_no_more_than_there_is_room() {
-        let mut room = FrameRoom::new(FRAME_BYTES_MAX_DEFAULT);
+        let mut budget = FrameRoom::new(FRAME_BYTES_MAX_DEFAULT);
         let mut stalled: Vec<Connection> = (0..100).map(half_way).collect();
-        let held: usize = stalled.iter_mut().filter_map(|connection| poll(connection, &mut room)).sum();
+        let held: usize = stalled.iter_mut().filter_map(|connection| poll(connection, &mut budget)).sum();
         assert!(held >= PAYLOAD_BYTES as usize && held <= 64 << 20, "{held}");
         let unread = stalled.iter().filter(|connection| !connection.receiving).count();
         assert!(unread > 90, "{unread}");
@@ -495,39 +495,39 @@ mod tests {
 
     #[test]
     fn room_goes_back_when_a_frame_is_dealt_with_or_its_connection_closes() {
-        let mut room = FrameRoom::new(FRAME_BYTES_MAX_DEFAULT);
+        let mut budget = FrameRoom::new(FRAME_BYTES_MAX_DEFAULT);
         let mut first = half_way(0);
-        assert!(poll(&mut first, &mut room).is_some());
+        assert!(poll(&mut first, &mut budget).is_some());
         let mut others: Vec<Connection> = (1..100).map(half_way).collect();
         let unread: Vec<usize> =
-            (0..others.len()).filter(|&place| poll(&mut others[place], &mut room).is_none()).collect();
+            (0..others.len()).filter(|&place| poll(&mut others[place], &mut budget).is_none()).collect();
         first.handle_received(Mono(0));
         first.put_back(BytesMut::new(), 0);
-        poll(&mut first, &mut room);
-        let next = room.poll_admitted(Mono(0));
+        poll(&mut first, &mut budget);
+        let next = budget.poll_admitted(Mono(0));
         assert_eq!(next, Some(others[unread[0]].client.connection));
-        assert!(poll(&mut others[unread[0]], &mut room).is_some());
-        assert_eq!(room.poll_admitted(Mono(0)), None);
+        assert!(poll(&mut others[unread[0]], &mut budget).is_some());
+        assert_eq!(budget.poll_admitted(Mono(0)), None);
         others[unread[0]].handle_received(Mono(0));
         others[unread[0]].close();
-        poll(&mut others[unread[0]], &mut room);
-        assert_eq!(room.poll_admitted(Mono(0)), Some(others[unread[1]].client.connection));
+        poll(&mut others[unread[0]], &mut budget);
+        assert_eq!(budget.poll_admitted(Mono(0)), Some(others[unread[1]].client.connection));
     }
 
     #[test]
     fn nobody_is_made_room_for_before_hello() {
-        let mut room = FrameRoom::new(FRAME_BYTES_MAX_DEFAULT);
+        let mut budget = FrameRoom::new(FRAME_BYTES_MAX_DEFAULT);
         let mut connection = connection(0);
         assert!(connection.frame_bytes_max() <= 16 * 1024);
         connection.keep(&frame::encode(0, false, 0, 1, &ProduceRequest::default(), PAYLOAD_BYTES));
-        assert_eq!(poll(&mut connection, &mut room), Some(0));
+        assert_eq!(poll(&mut connection, &mut budget), Some(0));
         connection.greet();
         assert_eq!(connection.frame_bytes_max(), FRAME_BYTES_MAX_DEFAULT);
     }
 
     #[test]
     fn who_takes_records_is_given_more_of_them_and_who_is_slow_less() {
-        let mut room = FrameRoom::new(FRAME_BYTES_MAX_DEFAULT);
+        let mut budget = FrameRoom::new(FRAME_BYTES_MAX_DEFAULT);
         let mut connection = connection(0);
         let mut given = Vec::new();
         let (at_once, slowly) = (Duration::from_millis(1), Duration::from_secs(10));
@@ -547,7 +547,7 @@ mod tests {
                 key,
                 Answer::Made(Segment { bytes: Bytes::from_static(b"some"), owner, times: None }),
             );
-            poll(&mut connection, &mut room);
+            poll(&mut connection, &mut budget);
             connection.handle_sent(Mono(0) + taken_after);
             if asks_on {
                 connection.handle_received(Mono(0));
@@ -559,13 +559,13 @@ mod tests {
 
     #[test]
     fn an_answer_is_untaken_after_a_while() {
-        let mut room = FrameRoom::new(FRAME_BYTES_MAX_DEFAULT);
+        let mut budget = FrameRoom::new(FRAME_BYTES_MAX_DEFAULT);
         let mut connection = connection(0);
         let key = connection.reserve_answer();
         let bytes = Bytes::from_static(b"answer");
         connection.answer(key, Answer::Made(Segment { bytes, owner: None, times: None }));
         assert!(!connection.is_untaken(Mono(0) + TAKEN_WITHIN), "nothing is sent");
-        poll(&mut connection, &mut room);
+        poll(&mut connection, &mut budget);
         assert!(!connection.is_untaken(Mono(1)));
         assert!(connection.is_untaken(Mono(0) + TAKEN_WITHIN));
         connection.handle_sent(Mono(1));
@@ -574,7 +574,7 @@ mod tests {
         let key = connection.reserve_answer();
         let bytes = Bytes::from(vec![0; 60 * TAKEN_A_SECOND]);
         connection.answer(key, Answer::Made(Segment { bytes, owner: Some(ShardId(0)), times: None }));
-        poll(&mut connection, &mut room);
+        poll(&mut connection, &mut budget);
         assert!(!connection.is_untaken(Mono(0) + Duration::from_secs(59)), "a large one takes longer");
         assert!(connection.is_untaken(Mono(0) + Duration::from_secs(60)));
     }

@@ -95,10 +95,10 @@ impl ShardHost {
                     connection.abort(effects);
                 }
                 self.state.store.abandon();
-                let copies: Vec<_> =
-                    self.state.store.partitions().filter(|copy| copy.is_replicated()).collect();
-                let copies: Vec<_> = copies.into_iter().map(Partition::id).collect();
-                copies.into_iter().for_each(|id| self.state.store.step_down(id));
+                let replicated: Vec<_> =
+                    self.state.store.partitions().filter(|replica| replica.is_replicated()).collect();
+                let replicated: Vec<_> = replicated.into_iter().map(Partition::id).collect();
+                replicated.into_iter().for_each(|id| self.state.store.step_down(id));
             }
             // First return the memory borrowed from other shards.
             self.poll_fetch_post(effects);

@@ -189,9 +189,11 @@ impl ShardHost {
     pub(crate) fn login_counters(&self) -> impl Iterator<Item = Counter> {
         let has_logins = self.access.login_desk.logins.demand != Demand::Off;
         let is_stranger = |connection: &&Connection| connection.phase() == Phase::LoggingIn;
-        let strangers = self.clients.connections.values().filter(is_stranger).count() as u64;
-        let counters =
-            [("connections_logging_in", strangers), ("connections_logging_in_max", STRANGERS_MAX as u64)];
+        let unauthenticated = self.clients.connections.values().filter(is_stranger).count() as u64;
+        let counters = [
+            ("connections_logging_in", unauthenticated),
+            ("connections_logging_in_max", STRANGERS_MAX as u64),
+        ];
         let counters = counters.into_iter().filter(move |_| has_logins);
         counters.map(|(name, value)| Counter { name: name.to_owned(), value })
     }
@@ -211,7 +213,7 @@ impl ShardHost {
         while let Some((_, id)) = self.access.login_desk.dismissed.pop_front_if(|(due, _)| *due <= now) {
             self.clients.touched.push(id);
         }
-        let is_due = |desk: &LoginDesk| desk.expected.front().is_some_and(|(due, _)| *due <= now);
+        let is_due = |manager: &LoginDesk| manager.expected.front().is_some_and(|(due, _)| *due <= now);
         while is_due(&self.access.login_desk) || self.access.login_desk.expected.len() > STRANGERS_MAX {
             let Some((_, id)) = self.access.login_desk.expected.pop_front() else { return };
             if let Some(connection) = self.clients.connections.get_mut(&id)
@@ -226,14 +228,14 @@ impl ShardHost {
     /// Closes the oldest unauthenticated connection that holds a permit, and frees the permit immediately. Returns whether there was one.
     pub(super) fn unseat_oldest_stranger(&mut self, effects: &mut Effects<Mail>) -> bool {
         let LoginDesk { expected, seating, .. } = &mut self.access.login_desk;
-        for (place, &(_, id)) in expected.iter().enumerate() {
+        for (index, &(_, id)) in expected.iter().enumerate() {
             if let Some(connection) = self.clients.connections.get_mut(&id)
                 && connection.admission.is_needed
                 && seating.vacate(id)
             {
                 tracing::debug!(?id, "cut off: its client has not logged in, and the node is full");
                 connection.abort(effects);
-                expected.remove(place);
+                expected.remove(index);
                 return true;
             }
         }

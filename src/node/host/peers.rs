@@ -76,8 +76,8 @@ impl Peers {
     }
 
     /// Whether another request can be sent to `shard`. False while others wait for the same lane, unless one of them is being admitted.
-    pub(crate) fn has_room(&self, shard: ShardId, asking: Asking) -> bool {
-        let lane = &self.peers[usize::from(shard.get())].lanes[asking as usize];
+    pub(crate) fn has_room(&self, shard: ShardId, kind: Asking) -> bool {
+        let lane = &self.peers[usize::from(shard.get())].lanes[kind as usize];
         (self.is_admitting || lane.stalled.is_empty()) && lane.has_room()
     }
 
@@ -85,16 +85,16 @@ impl Peers {
     ///
     /// # Panics
     /// If the lane is full.
-    pub(crate) fn handle_asked(&mut self, shard: ShardId, asking: Asking) {
-        let lane = self.lane_mut(shard, asking);
+    pub(crate) fn handle_asked(&mut self, shard: ShardId, kind: Asking) {
+        let lane = self.lane_mut(shard, kind);
         assert!(lane.has_room(), "shard {shard} is asked beyond its room");
         lane.open += 1;
         self.is_admitting = false;
     }
 
     /// Records that a request to `shard` has completed.
-    pub(crate) fn handle_over(&mut self, shard: ShardId, asking: Asking) {
-        self.lane_mut(shard, asking).open -= 1;
+    pub(crate) fn handle_over(&mut self, shard: ShardId, kind: Asking) {
+        self.lane_mut(shard, kind).open -= 1;
     }
 
     /// Takes slots of [`Asking::BulkProduce`] for a request to `shard`. It may take more than are left.
@@ -108,8 +108,8 @@ impl Peers {
     }
 
     /// Queues `connection` for capacity; [`admit`](Self::admit) returns it when there is some.
-    pub(crate) fn stall(&mut self, shard: ShardId, asking: Asking, connection: ConnectionId) {
-        let lane = self.lane_mut(shard, asking);
+    pub(crate) fn stall(&mut self, shard: ShardId, kind: Asking, connection: ConnectionId) {
+        let lane = self.lane_mut(shard, kind);
         if lane.waiting.insert(connection) {
             lane.stalled.push_back(connection);
         }
@@ -137,12 +137,12 @@ impl Peers {
 
     /// Whether all other shards have stopped sending requests.
     pub(crate) fn are_drained(&self, this: ShardId) -> bool {
-        let mut others = self.peers.iter().enumerate().filter(|(place, _)| *place != usize::from(this.get()));
+        let mut others = self.peers.iter().enumerate().filter(|(index, _)| *index != usize::from(this.get()));
         others.all(|(_, peer)| peer.drained)
     }
 
-    fn lane_mut(&mut self, shard: ShardId, asking: Asking) -> &mut Lane {
-        &mut self.peers[usize::from(shard.get())].lanes[asking as usize]
+    fn lane_mut(&mut self, shard: ShardId, kind: Asking) -> &mut Lane {
+        &mut self.peers[usize::from(shard.get())].lanes[kind as usize]
     }
 }
 
@@ -218,12 +218,12 @@ mod tests {
     fn batches_that_wait_at_another_shard_hold_up_nothing_else() {
         let mut peers = Peers::new(2);
         let waits = |slot| ConnectionId { slot, generation: 1 };
-        for asking in [Asking::Produce, Asking::Request] {
-            assert!(peers.has_room(PEER, asking), "{asking:?}");
-            while peers.has_room(PEER, asking) {
-                peers.handle_asked(PEER, asking);
+        for kind in [Asking::Produce, Asking::Request] {
+            assert!(peers.has_room(PEER, kind), "{kind:?}");
+            while peers.has_room(PEER, kind) {
+                peers.handle_asked(PEER, kind);
             }
-            peers.stall(PEER, asking, waits(asking as u32));
+            peers.stall(PEER, kind, waits(kind as u32));
         }
         peers.handle_over(PEER, Asking::Request);
         assert_eq!(

@@ -53,13 +53,13 @@ impl<Line> Post<Line> {
     }
 
     /// Handles a received envelope and returns its messages.
-    pub(crate) fn open(&mut self, from: ShardId, letter: Letter<Line>) -> Vec<Line> {
+    pub(crate) fn open(&mut self, from: ShardId, envelope: Letter<Line>) -> Vec<Line> {
         self.has_news = true;
         let other = &mut self.others[usize::from(from.get())];
-        other.under_way -= letter.taken;
+        other.under_way -= envelope.taken;
         // A pure acknowledgement is not itself acknowledged.
-        other.taken += usize::from(!letter.lines.is_empty());
-        letter.lines
+        other.taken += usize::from(!envelope.lines.is_empty());
+        envelope.lines
     }
 
     /// Returns the envelopes to send now.
@@ -85,7 +85,7 @@ mod tests {
     const THERE: ShardId = ShardId(1);
 
     fn sent(post: &mut Post<usize>) -> Vec<Letter<usize>> {
-        post.poll_letters().map(|(_, letter)| letter).collect()
+        post.poll_letters().map(|(_, envelope)| envelope).collect()
     }
 
     #[test]
@@ -98,11 +98,12 @@ mod tests {
         }
         assert_eq!(letters.len(), LETTERS_MAX);
         assert!(!here.is_empty());
-        let mut said: Vec<usize> = letters.into_iter().flat_map(|letter| there.open(HERE, letter)).collect();
+        let mut said: Vec<usize> =
+            letters.into_iter().flat_map(|envelope| there.open(HERE, envelope)).collect();
         // The other shard has nothing to say, but for that.
         let [told] = <[_; 1]>::try_from(sent(&mut there)).unwrap();
         assert!(here.open(THERE, told).is_empty());
-        said.extend(sent(&mut here).into_iter().flat_map(|letter| there.open(HERE, letter)));
+        said.extend(sent(&mut here).into_iter().flat_map(|envelope| there.open(HERE, envelope)));
         assert!(said.into_iter().eq(0..1_000) && here.is_empty());
     }
 
@@ -114,8 +115,8 @@ mod tests {
             there.push(HERE, line);
             let (one, other) = (sent(&mut here), sent(&mut there));
             assert_eq!((one.len(), other.len()), (1, 1));
-            assert_eq!(one.into_iter().flat_map(|letter| there.open(HERE, letter)).count(), 1);
-            assert_eq!(other.into_iter().flat_map(|letter| here.open(THERE, letter)).count(), 1);
+            assert_eq!(one.into_iter().flat_map(|envelope| there.open(HERE, envelope)).count(), 1);
+            assert_eq!(other.into_iter().flat_map(|envelope| here.open(THERE, envelope)).count(), 1);
         }
         assert!(sent(&mut here).is_empty());
     }

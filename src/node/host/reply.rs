@@ -154,19 +154,19 @@ impl ShardHost {
     }
 
     /// Responds to a transaction request once all its parts have results.
-    pub(crate) fn answer_transactions(&mut self, reply: Reply, mut answers: Vec<TransactionAnswer>) {
+    pub(crate) fn answer_transactions(&mut self, reply: Reply, mut responses: Vec<TransactionAnswer>) {
         // The client may have disconnected.
         let Some(from) = self.clients.requester(reply.key.connection) else { return };
         let judge = self.authorizer().judge();
-        for answer in &mut answers {
+        for answer in &mut responses {
             let TransactionAnswer::Described(all) = answer else { continue };
             all.retain(|it| judge.shows(from, Resource::transactional_id(&it.id)));
             all.iter_mut()
                 .for_each(|it| it.topics.retain(|topic| judge.shows(from, Resource::topic(&topic.name))));
         }
         let bytes = match reply.form {
-            Form::Native(form) => form.transactions(answers),
-            Form::Kafka(form) => form.transactions(answers),
+            Form::Native(form) => form.transactions(responses),
+            Form::Kafka(form) => form.transactions(responses),
         };
         self.clients.answer_own(reply.key, bytes);
     }

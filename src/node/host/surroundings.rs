@@ -36,8 +36,8 @@ impl ShardHost {
 
     /// Returns the certificate and handshake counters. Only the first shard reports them.
     pub(super) fn encryption_counters(&self) -> impl Iterator<Item = Counter> {
-        let told = self.access.encryption.iter().filter(|_| self.state.identity.shard == ShardId(0));
-        let counters = told.flat_map(|EncryptionTold { certificate, handshakes, .. }| {
+        let stats = self.access.encryption.iter().filter(|_| self.state.identity.shard == ShardId(0));
+        let counters = stats.flat_map(|EncryptionTold { certificate, handshakes, .. }| {
             [
                 ("certificate_days_left", certificate.days_left()),
                 ("certificate_renewal_refused", u64::from(certificate.is_renewal_refused())),
@@ -53,6 +53,6 @@ impl ShardHost {
 impl AccessControl {
     /// Returns the memory that this shard uses for TLS.
     pub(super) fn encryption_memory(&self) -> impl Iterator<Item = MemoryOwner> {
-        self.encryption.iter().flat_map(|told| told.memory.owners())
+        self.encryption.iter().flat_map(|stats| stats.memory.owners())
     }
 }

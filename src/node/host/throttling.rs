@@ -80,12 +80,12 @@ impl Throttling {
 
     /// Returns when a connection is to be unmuted, or when usage is to be reported to other shards if the outbox is empty.
     pub(crate) fn deadline(&self, quotas: &Quotas) -> Option<Mono> {
-        let told = self.meters.deadline().filter(|_| self.post.is_empty());
+        let report_at = self.meters.deadline().filter(|_| self.post.is_empty());
         let read = self
             .muted
             .first()
             .map(|&(until, _)| if self.edition == quotas.edition() { until } else { Mono(0) });
-        read.into_iter().chain(told).min()
+        read.into_iter().chain(report_at).min()
     }
 }
 

@@ -12,7 +12,7 @@ const TURN_TIME_MAX: Duration = Duration::from_millis(2);
 /// Iterations longer than this are counted.
 const LONG: Duration = Duration::from_millis(10);
 /// The minimum time for which the longest iteration is reported.
-const TOLD_FOR: Duration = Duration::from_secs(60);
+const REPORTING_PERIOD: Duration = Duration::from_secs(60);
 
 /// The initial and maximum work per iteration, in steps of about a microsecond. Steps on cold data take ten times as long, which the first
 /// such iteration does not compensate for.
@@ -57,7 +57,7 @@ impl Turns {
     /// Records a finished iteration. If it was long, for whatever reason, the next one does half as much deferrable work.
     pub(crate) fn handle(&mut self, began: Mono, ended: Mono) {
         let took = ended.since(began);
-        if ended.since(self.since) > TOLD_FOR {
+        if ended.since(self.since) > REPORTING_PERIOD {
             self.longest_before = core::mem::take(&mut self.longest);
             self.since = ended;
         }

@@ -11,7 +11,7 @@ const SAMPLES_MAX: u32 = 4;
 /// The number of keys tracked per partition. Every key with more than `1 / COUNTED_MAX` of the work is among them.
 const COUNTED_MAX: usize = 12;
 /// Maximum number of keys reported.
-const TOLD_MAX: usize = 5;
+const REPORTED_KEYS_MAX: usize = 5;
 /// Keys with a smaller fraction of the work are not reported, because they may be tracked by chance.
 const TOLD_SHARE_MIN: f64 = 0.05;
 /// The minimum number of samples for a meaningful report.
@@ -155,7 +155,7 @@ impl FrequentKeys {
         });
         let mut told: Vec<FrequentKey> = told.collect();
         told.sort_by_key(|key| core::cmp::Reverse(key.share));
-        told.truncate(TOLD_MAX);
+        told.truncate(REPORTED_KEYS_MAX);
         told
     }
 }

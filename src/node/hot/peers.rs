@@ -21,12 +21,12 @@ pub(super) struct Peers {
 impl Peers {
     /// Records a forwarding peer. Returns whether it is new and so does not know the rate yet.
     pub(super) fn handle_sender(&mut self, now: Mono, peer: Peer) -> bool {
-        let place = self.senders.binary_search_by_key(&peer, |&(sender, _)| sender);
-        match place {
-            Ok(place) => self.senders[place].1 = now,
-            Err(place) => self.senders.insert(place, (peer, now)),
+        let index = self.senders.binary_search_by_key(&peer, |&(sender, _)| sender);
+        match index {
+            Ok(index) => self.senders[index].1 = now,
+            Err(index) => self.senders.insert(index, (peer, now)),
         }
-        place.is_err()
+        index.is_err()
     }
 
     /// Returns the peers to send the rate to. If throttling `is_over`, they are returned one last time and forgotten.
@@ -44,7 +44,7 @@ impl Peers {
     pub(super) fn handle_told(&mut self, now: Mono, from: Peer, told: &PaceTold) {
         self.paces.retain(|(pace, _)| pace.set_by != Some(from));
         if !told.partitions.is_empty() {
-            let partitions = core::array::from_fn(|place| told.partitions.get(place).copied());
+            let partitions = core::array::from_fn(|index| told.partitions.get(index).copied());
             let work_per_second = told.work_per_second as f64;
             self.paces.push((Pace { partitions, work_per_second, set_by: Some(from) }, now));
         }

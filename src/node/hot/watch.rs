@@ -220,10 +220,10 @@ impl Watch {
         });
         let limit = reached.map(|(limit, _)| limit);
         // A shard that was asleep has missed samples.
-        let looks = u8::try_from(since.as_millis() / LOOKED_EVERY.as_millis()).unwrap_or(u8::MAX);
+        let samples = u8::try_from(since.as_millis() / LOOKED_EVERY.as_millis()).unwrap_or(u8::MAX);
         let mut hot = self.hot().count();
         for load in &mut self.loads.0 {
-            let held_at = load.heat.filter(|_| self.control.is_some() && looks < SUSPICION_MAX);
+            let held_at = load.heat.filter(|_| self.control.is_some() && samples < SUSPICION_MAX);
             if let Some(limit) = limit.filter(|&limit| is_heavy(load, limit)) {
                 load.suspicion = (load.suspicion + 1).min(SUSPICION_MAX);
                 if load.suspicion >= SUSPICION_HOT && load.heat.is_none() && hot < HOT_MAX {
@@ -234,7 +234,7 @@ impl Watch {
             {
                 load.suspicion = SUSPICION_MAX;
             } else {
-                load.suspicion = load.suspicion.saturating_sub(looks);
+                load.suspicion = load.suspicion.saturating_sub(samples);
                 load.heat = load.heat.filter(|_| load.suspicion > 0);
             }
             if load.fresh.batches > 0.0 {
@@ -246,7 +246,7 @@ impl Watch {
             self.capacity = self.capacity.max(heavy / seconds);
         } else if self.loads.0.iter().all(|load| load.suspicion == 0) {
             self.capacity = 0.0;
-            let weight = (f64::from(looks) / 16.0).min(1.0);
+            let weight = (f64::from(samples) / 16.0).min(1.0);
             self.usual_busy += (busy - self.usual_busy) * weight;
             self.usual_behind += behind.map_or(0.0, |behind| behind - self.usual_behind) * weight;
         }

@@ -41,10 +41,10 @@ const DENY: i8 = 2;
 const ALLOW: i8 = 3;
 
 /// The number of ACLs scanned without yielding, and the number scanned per step.
-const LOOKED_AT_ONCE: usize = 128;
-const LOOKED_A_STEP: usize = 8;
+const SCAN_BATCH_SIZE: usize = 128;
+const SCANNED_PER_STEP: usize = 8;
 /// The number of ACLs encoded per step.
-const TOLD_A_STEP: usize = 4;
+const ENCODED_PER_STEP: usize = 4;
 
 /// Maximum number of ACL comparisons for all filters of one request: enough for ten filters over the maximum number of ACLs.
 const LOOKS_MAX: usize = 1_000_000;
@@ -80,7 +80,7 @@ pub(super) fn kafka_describe_acls(
         read_filter(&filter)
     };
     Ok(match filter {
-        Ok(filter) => respond_with_list(host, asked, Told::new(filter)),
+        Ok(filter) => respond_with_list(host, asked, AclListBuilder::new(filter)),
         Err(Refused { code, message }) => {
             let error_message = Some(message.into());
             respond(
@@ -348,11 +348,11 @@ fn read_creation(creation: &AclCreation<'_>) -> Result<Acl, Refused> {
 }
 
 /// Maximum number of ACLs of one resource that are encoded in one chunk.
-const TOLD_AT_ONCE: usize = 1_000;
+const ENCODE_BATCH_SIZE: usize = 1_000;
 
 /// The state of a DescribeAcls response: first all ACLs are scanned, then the matching ones are encoded by resource.
 #[derive(Debug)]
-struct Told {
+struct AclListBuilder {
     filter: AclFilter,
     /// The last ACL that was scanned.
     last: Option<Acl>,
@@ -360,46 +360,46 @@ struct Told {
     found: BTreeMap<(Kind, String, bool), Vec<Acl>>,
 }
 
-impl Told {
+impl AclListBuilder {
     fn new(filter: AclFilter) -> Self {
         Self { filter, last: None, has_looked: false, found: BTreeMap::new() }
     }
 
     fn look_on(&mut self, state: &ShardState) {
-        let next = state.catalog.permissions().after(self.last.as_ref()).take(LOOKED_AT_ONCE);
+        let next = state.catalog.permissions().after(self.last.as_ref()).take(SCAN_BATCH_SIZE);
         let next: Vec<&Acl> = next.collect();
         for acl in next.iter().filter(|acl| self.filter.matches(acl)) {
-            let thing = (acl.kind, acl.name.clone(), acl.is_prefix);
-            self.found.entry(thing).or_default().push((*acl).clone());
+            let resource = (acl.kind, acl.name.clone(), acl.is_prefix);
+            self.found.entry(resource).or_default().push((*acl).clone());
         }
-        self.has_looked = next.len() < LOOKED_AT_ONCE;
+        self.has_looked = next.len() < SCAN_BATCH_SIZE;
         self.last = next.last().map(|&acl| acl.clone());
     }
 }
 
-impl LongList for Told {
+impl LongList for AclListBuilder {
     type Answer<'a> = DescribeAclsResponse<'a>;
 
-    fn tell_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {
+    fn tell_next(&mut self, host: &ShardHost, written: &mut Written, left: &mut Allowance) -> bool {
         if !self.has_looked {
-            left.spend(LOOKED_AT_ONCE / LOOKED_A_STEP);
+            left.spend(SCAN_BATCH_SIZE / SCANNED_PER_STEP);
             self.look_on(&host.state);
             return true;
         }
-        let Some((thing, mut acls)) = self.found.pop_first() else { return false };
-        let rest = acls.split_off(acls.len().min(TOLD_AT_ONCE));
+        let Some((resource, mut acls)) = self.found.pop_first() else { return false };
+        let rest = acls.split_off(acls.len().min(ENCODE_BATCH_SIZE));
         if !rest.is_empty() {
-            self.found.insert(thing.clone(), rest);
+            self.found.insert(resource.clone(), rest);
         }
-        let (kind, name, is_prefix) = thing;
-        left.spend(1 + acls.len() / TOLD_A_STEP);
+        let (kind, name, is_prefix) = resource;
+        left.spend(1 + acls.len() / ENCODED_PER_STEP);
         let described = |acl: &'_ Acl| AclDescription {
             principal: Cow::Owned(acl.principal.clone()),
             host: Cow::Owned(acl.host.clone()),
             operation: acl.operation.number().cast_signed(),
             permission_type: permission_type(acl.is_allowed),
         };
-        told.push(&DescribeAclsResource {
+        written.push(&DescribeAclsResource {
             resource_type: kind.number().cast_signed(),
             resource_name: Cow::Borrowed(&name),
             pattern_type: pattern_type(is_prefix),
@@ -408,8 +408,8 @@ impl LongList for Told {
         true
     }
 
-    fn answer<'a>(&self, _host: &'a ShardHost, told: Written) -> DescribeAclsResponse<'a> {
-        DescribeAclsResponse { resources: Elements::Written(told), ..Default::default() }
+    fn answer<'a>(&self, _host: &'a ShardHost, written: Written) -> DescribeAclsResponse<'a> {
+        DescribeAclsResponse { resources: Elements::Written(written), ..Default::default() }
     }
 }
 

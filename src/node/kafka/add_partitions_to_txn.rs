@@ -39,14 +39,14 @@ pub(super) fn kafka_add_partitions_to_txn(
         .iter()
         .flat_map(|topic| topic.partitions.iter().map(|&index| topic.partition(index)))
         .collect();
-    for (place, &partition) in all.iter().enumerate() {
+    for (position, &partition) in all.iter().enumerate() {
         match host.state.catalog.topic_of(partition) {
-            Some(topic) if topic.is_internal() => topics.refuse(place, KafkaError::InvalidTopic),
+            Some(topic) if topic.is_internal() => topics.refuse(position, KafkaError::InvalidTopic),
             Some(_) => {}
-            None => topics.refuse(place, KafkaError::UnknownTopicOrPartition),
+            None => topics.refuse(position, KafkaError::UnknownTopicOrPartition),
         }
     }
-    if all.is_empty() || (0..all.len()).any(|place| topics.is_refused(place)) {
+    if all.is_empty() || (0..all.len()).any(|position| topics.is_refused(position)) {
         return Ok(respond(&mut host.clients, asked, &topics.added(KafkaError::OperationNotAttempted)));
     }
     let enrolled = |topic: &Topic| TransactionTopic {

@@ -49,11 +49,11 @@ pub(super) fn kafka_alter_partition_reassignments(
     let (allows_factor_change, mut moves) = (request.allow_replication_factor_change, Vec::new());
     let mut topics = Vec::new();
     for topic in &request.topics {
-        let judged = topic.partitions.iter().map(|partition| {
+        let validated = topic.partitions.iter().map(|partition| {
             let wanted = move_wanted(&host.state, topic.name, partition, allows_factor_change);
             (partition.partition_index, wanted.map(|wanted| moves.push(wanted)).err())
         });
-        topics.push((topic.name.to_owned(), judged.collect()));
+        topics.push((topic.name.to_owned(), validated.collect()));
     }
     let command = |moves: &[Move]| {
         Command::Layout(LayoutChange::Move { moves: moves.to_vec(), throttle: None, is_planned: false })

@@ -189,13 +189,14 @@ pub(super) fn refuse_led_elsewhere_unless(
     let ids = topics.iter().flat_map(|topic| topic.partitions.iter().map(|&index| topic.partition(index)));
     let led_by_other = led_by_other(state);
     let refused = |id| led_by_other(id).filter(|(leader, _)| leader.is_none() || !is_served(id));
-    let elsewhere: Vec<_> = ids.enumerate().filter_map(|(place, id)| Some((place, refused(id)?))).collect();
+    let elsewhere: Vec<_> =
+        ids.enumerate().filter_map(|(position, id)| Some((position, refused(id)?))).collect();
     if elsewhere.is_empty() {
         return;
     }
     let brokers = brokers(state, kafka, from);
-    for (place, (leader, epoch)) in elsewhere {
+    for (position, (leader, epoch)) in elsewhere {
         let broker = leader.and_then(|node| brokers.of(node));
-        topics.refuse_for(place, broker.map(|broker| (broker, epoch)));
+        topics.refuse_for(position, broker.map(|broker| (broker, epoch)));
     }
 }

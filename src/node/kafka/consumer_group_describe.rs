@@ -36,8 +36,9 @@ pub(super) fn seen<'a>(
     description: &'a ConsumerGroupDescription,
     sight: Sight<'_>,
 ) -> Result<&'a ConsumerGroupDescription, GroupError> {
-    let shares = description.members.iter().flat_map(|member| member.assigned.iter().chain(&member.target));
-    let topics: BTreeSet<&str> = shares.map(|share| &*share.topic).collect();
+    let assignments =
+        description.members.iter().flat_map(|member| member.assigned.iter().chain(&member.target));
+    let topics: BTreeSet<&str> = assignments.map(|assigned_topic| &*assigned_topic.topic).collect();
     let is_seen = topics.into_iter().all(|topic| sight.shows_topic(topic));
     if is_seen { Ok(description) } else { Err(GroupError::HiddenTopic) }
 }
@@ -91,11 +92,11 @@ fn member(member: &ConsumerMemberDescription) -> Member<'_> {
     }
 }
 
-fn assignment(shares: &[TopicShare]) -> Assignment<'_> {
-    let topic = |share: &'_ TopicShare| TopicPartitions {
-        topic_id: share.id,
-        topic_name: share.topic.clone().into(),
-        partitions: share.partitions.iter().map(|partition| partition.get().cast_signed()).collect(),
+fn assignment(assignments: &[TopicShare]) -> Assignment<'_> {
+    let topic = |assigned_topic: &'_ TopicShare| TopicPartitions {
+        topic_id: assigned_topic.id,
+        topic_name: assigned_topic.topic.clone().into(),
+        partitions: assigned_topic.partitions.iter().map(|partition| partition.get().cast_signed()).collect(),
     };
-    Assignment { topic_partitions: shares.iter().map(topic).collect() }
+    Assignment { topic_partitions: assignments.iter().map(topic).collect() }
 }

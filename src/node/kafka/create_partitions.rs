@@ -54,8 +54,8 @@ pub(super) fn kafka_create_partitions(
     };
     let validate_only = request.validate_only;
     // A topic that is listed twice gets one response entry.
-    let mut answered = BTreeSet::new();
-    let topics = request.topics.iter().filter(|topic| answered.insert(topic.name));
+    let mut seen = BTreeSet::new();
+    let topics = request.topics.iter().filter(|topic| seen.insert(topic.name));
     let mut raising = Raising { topics: topics.map(wanted).collect(), validate_only };
     let mut mutations = host.mutations(asked.now.mono, asked.from, asked.header.version >= VERSION_OF_QUOTAS);
     let command = |(name, wanted): &mut (String, Result<u32, _>)| {

@@ -73,8 +73,8 @@ pub(super) fn kafka_create_topics(
         (topic.name.to_owned(), wanted)
     };
     // A topic that is listed twice gets one response entry.
-    let mut answered = BTreeSet::new();
-    let topics = request.topics.iter().filter(|topic| answered.insert(topic.name));
+    let mut seen = BTreeSet::new();
+    let topics = request.topics.iter().filter(|topic| seen.insert(topic.name));
     let mut creating = Creating { from: asked.from.clone(), topics: topics.map(wanted).collect() };
     let mut mutations = host.mutations(asked.now.mono, asked.from, asked.header.version >= VERSION_OF_QUOTAS);
     let wanted = creating.topics.iter_mut().map(|(_, wanted)| wanted);

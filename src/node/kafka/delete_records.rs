@@ -44,17 +44,17 @@ pub(super) fn kafka_delete_records(
         let topic = host.state.catalog.by_name(wanted.name);
         wanted.partitions.iter().map(move |part| (topic, part))
     });
-    for (place, (topic, part)) in wanted.enumerate() {
-        let keeps_last_of_keys = topic.is_some_and(|topic| {
+    for (position, (topic, part)) in wanted.enumerate() {
+        let is_compact_only = topic.is_some_and(|topic| {
             let is_there = (0..topic.partitions).contains(&part.partition_index.cast_unsigned());
             is_there && topic.settings_in_force().cleanup == Cleanup::Compact
         });
         if topic.is_some_and(|topic| topic.is_internal()) {
-            topics.refuse(place, KafkaError::InvalidTopic);
-        } else if keeps_last_of_keys {
-            topics.refuse(place, KafkaError::PolicyViolation);
+            topics.refuse(position, KafkaError::InvalidTopic);
+        } else if is_compact_only {
+            topics.refuse(position, KafkaError::PolicyViolation);
         } else if part.offset < ALL {
-            topics.refuse(place, KafkaError::OffsetOutOfRange);
+            topics.refuse(position, KafkaError::OffsetOutOfRange);
         }
     }
     let tasks = topics.iter().zip(&request.topics).flat_map(|(topic, wanted)| {

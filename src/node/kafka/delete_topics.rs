@@ -51,8 +51,8 @@ pub(super) fn kafka_delete_topics(
     let topics: Vec<_> = names.chain(states).collect();
     let twice = duplicates(topics.iter().copied().filter(is_named));
     // A topic that is listed twice gets one response entry.
-    let mut answered = BTreeSet::new();
-    let topics = topics.iter().filter(|topic| !is_named(topic) || answered.insert(*topic));
+    let mut seen = BTreeSet::new();
+    let topics = topics.iter().filter(|topic| !is_named(topic) || seen.insert(*topic));
     let wanted = topics.map(|topic| topic_to_delete(host.authorizer(), asked, topic, twice.contains(topic)));
     let mut deleting = Deleting(wanted.collect());
     let mut mutations = host.mutations(asked.now.mono, asked.from, asked.header.version >= VERSION_OF_QUOTAS);

@@ -31,7 +31,7 @@ struct Filter {
 
 /// A response that is being built.
 #[derive(Debug)]
-struct Told {
+struct QuotaListBuilder {
     form: super::Form,
     filter: Filter,
     last: Option<Entity>,
@@ -46,7 +46,10 @@ pub(super) fn kafka_describe_quotas(
     Ok(match Filter::of(&asked.decode()?) {
         Ok(filter) => {
             let form = asked.form(super::form::Kept::Nothing);
-            host.answer_in_pieces(asked.from, Told { form, filter, last: None, entries: Vec::new() })
+            host.answer_in_pieces(
+                asked.from,
+                QuotaListBuilder { form, filter, last: None, entries: Vec::new() },
+            )
         }
         Err(Refused { code, message }) => {
             let (error_code, error_message) = (code, Some(message.into()));
@@ -85,8 +88,9 @@ impl Filter {
                 _ => return invalid(format!("Unknown match type {match_type}")),
             };
             // Addresses are stored in a canonical form, however they are written.
-            let kept = Entity::parse([(entity_type, r#match)]).ok();
-            let name = name.map(|name| kept.and_then(|kept| kept.name(subject).cloned()).unwrap_or(name));
+            let canonical = Entity::parse([(entity_type, r#match)]).ok();
+            let name = name
+                .map(|name| canonical.and_then(|canonical| canonical.name(subject).cloned()).unwrap_or(name));
             if names.insert(subject, name).is_some() {
                 return invalid(format!(
                     "Entity type {entity_type} cannot appear more than once in the filter."
@@ -110,7 +114,7 @@ impl Filter {
     }
 }
 
-impl LongAnswer for Told {
+impl LongAnswer for QuotaListBuilder {
     fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>> {
         while left.is_left() {
             left.spend(1);

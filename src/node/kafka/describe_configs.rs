@@ -88,12 +88,12 @@ impl LongList for Told {
         else {
             return false;
         };
-        let thing = thing_of(resource.kind, &resource.name);
-        let may = has_needed(host.authorizer(), self.needs, &self.from, &Api::DescribeConfigs, thing);
+        let acl_resource = thing_of(resource.kind, &resource.name);
+        let may = has_needed(host.authorizer(), self.needs, &self.from, &Api::DescribeConfigs, acl_resource);
         let told_settings = if may {
             told_settings(host, &self.from, &resource)
         } else {
-            let refused = Refused::denied(thing.kind);
+            let refused = Refused::denied(acl_resource.kind);
             Err((refused.code, refused.message))
         };
         let (settings, error_code, error_message) = match told_settings {

@@ -94,17 +94,17 @@ impl LongList for Told {
 
 pub(super) fn kafka_describe_log_dirs(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: DescribeLogDirsRequest<'_> = asked.decode()?;
+    let request: DescribeLogDirsRequest<'_> = context.decode()?;
     let of = |topic: &DescribableLogDirTopic<'_>| {
         (topic.topic.to_owned(), topic.partitions.iter().copied().collect())
     };
     let wanted = Wanted(request.topics.map(|topics| topics.iter().map(of).collect()));
-    let form = asked.keep(Kept::LogDirs(wanted));
+    let form = context.keep(Kept::LogDirs(wanted));
     let shards: Vec<ShardId> = (0..host.state.identity.shards).map(ShardId).collect();
-    Ok(host.stats(asked.from, form, Question::Sizes, &shards, effects))
+    Ok(host.stats(context.from, form, Question::Sizes, &shards, effects))
 }
 
 /// Sends the response once all shards have reported their partition sizes.

@@ -23,29 +23,29 @@ use crate::host::mail::Mail;
 
 pub(super) fn kafka_describe_producers(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: DescribeProducersRequest<'_> = asked.decode()?;
+    let request: DescribeProducersRequest<'_> = context.decode()?;
     // Deduplicate partitions, because a response entry is far larger than a request entry.
-    let mut answered = BTreeSet::new();
+    let mut seen = BTreeSet::new();
     let mut topics = Topics::new(request.topics.iter().map(|topic| {
         let indexes = topic.partition_indexes.iter().copied();
-        let indexes = indexes.filter(|&index| answered.insert((topic.name, index)));
-        asked_topic(host.authorizer(), asked, topic.name, indexes.collect())
+        let indexes = indexes.filter(|&index| seen.insert((topic.name, index)));
+        asked_topic(host.authorizer(), context, topic.name, indexes.collect())
     }));
     // `kafka-transactions find-hanging --broker-id` queries all replicas on a node, including followers.
-    refuse_led_elsewhere_unless(&host.state, &host.kafka, asked.from, &mut topics, |id| {
+    refuse_led_elsewhere_unless(&host.state, &host.kafka, context.from, &mut topics, |id| {
         host.state.catalog.has_copy(host.state.identity.node, id)
     });
     let partitions =
         topics.iter().flat_map(|topic| topic.partitions.iter().map(|&index| topic.partition(index)));
     let tasks = topics.accepted(partitions.map(|id| (id, PartitionTask::TellProducers)));
     if tasks.is_empty() {
-        return Ok(respond(&mut host.clients, asked, &topics.producers(Vec::new())));
+        return Ok(respond(&mut host.clients, context, &topics.producers(Vec::new())));
     }
-    let form = asked.keep(Kept::DescribeProducers(topics));
-    Ok(host.do_tasks(asked.from, form, tasks, effects))
+    let form = context.keep(Kept::DescribeProducers(topics));
+    Ok(host.do_tasks(context.from, form, tasks, effects))
 }
 
 impl Topics {
@@ -57,12 +57,12 @@ impl Topics {
                 Ok(Err(reason)) => (Vec::new(), code_of(reason)),
                 Err(refused) => (Vec::new(), refused.code),
             };
-            let state = |told: ProducerTold| ProducerState {
-                producer_id: told.producer.get(),
-                producer_epoch: told.epoch.get().into(),
-                last_sequence: told.sequence.get(),
-                coordinator_epoch: told.coordinator_epoch.get(),
-                current_txn_start_offset: told.open_since.map_or(-1, Offset::get),
+            let state = |producer_info: ProducerTold| ProducerState {
+                producer_id: producer_info.producer.get(),
+                producer_epoch: producer_info.epoch.get().into(),
+                last_sequence: producer_info.sequence.get(),
+                coordinator_epoch: producer_info.coordinator_epoch.get(),
+                current_txn_start_offset: producer_info.open_since.map_or(-1, Offset::get),
                 ..Default::default()
             };
             PartitionResponse {
@@ -98,7 +98,7 @@ mod tests {
         let topics = vec![TopicRequest { name: "orders", partition_indexes: vec![0, 1, 2, 1] }];
         let answer = client.ask(&DescribeProducersRequest { topics });
         let response: DescribeProducersResponse<'_> = answer.read();
-        let told = response.topics[0].partitions.iter().map(|part| {
+        let producer_info = response.topics[0].partitions.iter().map(|part| {
             let producers = part.active_producers.iter();
             let producers =
                 producers.map(|state| (state.producer_id, state.producer_epoch, state.last_sequence));
@@ -109,6 +109,6 @@ mod tests {
             (KafkaError::None, vec![(9, 1, 1)]),
             (KafkaError::UnknownTopicOrPartition, vec![]),
         ];
-        assert_eq!(told.collect::<Vec<_>>(), expected);
+        assert_eq!(producer_info.collect::<Vec<_>>(), expected);
     }
 }

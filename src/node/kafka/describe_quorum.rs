@@ -25,10 +25,10 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 
 pub(super) fn kafka_describe_quorum(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: DescribeQuorumRequest<'_> = asked.decode()?;
+    let request: DescribeQuorumRequest<'_> = context.decode()?;
     let is_wanted = matches!(&request.topics[..], [topic] if topic.topic_name == METADATA_TOPIC
         && matches!(&topic.partitions[..], [partition] if partition.partition_index == 0));
     if !is_wanted {
@@ -39,10 +39,10 @@ pub(super) fn kafka_describe_quorum(
             ),
             ..Default::default()
         };
-        return Ok(respond(&mut host.clients, asked, &response));
+        return Ok(respond(&mut host.clients, context, &response));
     }
-    let form = asked.keep(Kept::Quorum(brokers(&host.state, &host.kafka, asked.from)));
-    Ok(host.stats(asked.from, form, Question::Quorum, &[ShardId(0)], effects))
+    let form = context.keep(Kept::Quorum(brokers(&host.state, &host.kafka, context.from)));
+    Ok(host.stats(context.from, form, Question::Quorum, &[ShardId(0)], effects))
 }
 
 /// Builds the response from the log state reported by shard 0 and the other nodes.
@@ -54,11 +54,11 @@ pub(super) fn quorum(
     let members = state.nodes_with(PartitionId::METADATA);
     let (leader, epoch) = state.leader_among(PartitionId::METADATA, &members);
     // Without a cluster or without a leader, only the replicas' node ids are reported.
-    let unheard = |node| ReplicaStatus { node, in_sync: false, lag: -1 };
+    let unknown_status = |node| ReplicaStatus { node, in_sync: false, lag: -1 };
     let known = log.replicas.iter().max_by_key(|replicas| replicas.leader_epoch);
     let replicas = match known {
         Some(known) => known.replicas.clone(),
-        None => members.iter().copied().map(unheard).collect(),
+        None => members.iter().copied().map(unknown_status).collect(),
     };
     let replica_state = |replica: &ReplicaStatus| ReplicaState {
         replica_id: broker_id(replica.node),

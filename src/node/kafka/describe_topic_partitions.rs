@@ -37,12 +37,12 @@ const PARTITIONS_MAX: u32 = 2_000;
 
 pub(super) fn kafka_describe_topic_partitions(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: DescribeTopicPartitionsRequest<'_> = asked.decode()?;
+    let request: DescribeTopicPartitionsRequest<'_> = context.decode()?;
     let is_for_all = request.topics.is_empty();
-    if is_for_all && host.state.must_wait_for_topics(asked.now.mono, asked.from.connection) {
+    if is_for_all && host.state.must_wait_for_topics(context.now.mono, context.from.connection) {
         return Ok(Flow::Wait);
     }
     let (first_name, first_partition) = match &request.cursor {
@@ -54,21 +54,21 @@ pub(super) fn kafka_describe_topic_partitions(
     let denied = names
         .iter()
         .flatten()
-        .filter(|name| !is_topic_permitted(host.authorizer(), asked, name))
+        .filter(|name| !is_topic_permitted(host.authorizer(), context, name))
         .cloned()
         .collect();
     let partitions_left = u32::try_from(request.response_partition_limit).unwrap_or(0);
     let told = Told {
-        from: asked.from.clone(),
+        from: context.from.clone(),
         names,
         denied,
         first: (first_name.to_owned(), first_partition),
         walk: TopicWalk::from(first_name.to_owned()),
         partitions_left: partitions_left.clamp(1, PARTITIONS_MAX),
         next: None,
-        brokers: brokers(&host.state, &host.kafka, asked.from),
+        brokers: brokers(&host.state, &host.kafka, context.from),
     };
-    Ok(respond_with_list(host, asked, told))
+    Ok(respond_with_list(host, context, told))
 }
 
 fn described_partition(
@@ -77,15 +77,15 @@ fn described_partition(
     id: PartitionId,
     brokers: &Brokers,
 ) -> DescribeTopicPartitionsResponsePartition {
-    let place = place_of(state, topic, id, brokers);
+    let placement = place_of(state, topic, id, brokers);
     DescribeTopicPartitionsResponsePartition {
-        error_code: place.error(),
+        error_code: placement.error(),
         partition_index: id.index.get().cast_signed(),
-        leader_id: place.leader_id,
-        leader_epoch: place.leader_epoch,
-        replica_nodes: place.replicas,
-        isr_nodes: place.live,
-        offline_replicas: place.offline,
+        leader_id: placement.leader_id,
+        leader_epoch: placement.leader_epoch,
+        replica_nodes: placement.replicas,
+        isr_nodes: placement.live,
+        offline_replicas: placement.offline,
         eligible_leader_replicas: Some(Vec::new()),
         last_known_elr: Some(Vec::new()),
     }

@@ -21,23 +21,23 @@ use crate::transactions::Reach;
 
 pub(super) fn kafka_describe_transactions(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: DescribeTransactionsRequest<'_> = asked.decode()?;
+    let request: DescribeTransactionsRequest<'_> = context.decode()?;
     // Deduplicate ids, because a response entry can be far larger than a request entry.
-    let mut answered = BTreeSet::new();
-    let ids = request.transactional_ids.into_iter().filter(|id| answered.insert(*id));
-    let (mut kept, mut questions) = (Vec::new(), Vec::new());
+    let mut seen = BTreeSet::new();
+    let ids = request.transactional_ids.into_iter().filter(|id| seen.insert(*id));
+    let (mut kept, mut requests) = (Vec::new(), Vec::new());
     for id in ids {
         kept.push(id.to_owned());
-        questions.push(if is_permitted(host.authorizer(), asked, Resource::transactional_id(id)) {
+        requests.push(if is_permitted(host.authorizer(), context, Resource::transactional_id(id)) {
             host.address(Reach::Node, id, Wish::Describe)
         } else {
             Err(Answer::Described(Vec::new()))
         });
     }
-    Ok(host.ask_transactions(asked.from, asked.keep(Kept::DescribeTransactions(kept)), questions, None))
+    Ok(host.ask_transactions(context.from, context.keep(Kept::DescribeTransactions(kept)), requests, None))
 }
 
 /// Builds the response. An empty description means that the client is not authorized for that id.

@@ -21,22 +21,22 @@ pub(super) const VERSION_OF_EPOCHS: i16 = 5;
 
 pub(super) fn kafka_end_txn(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let EndTxnRequest { transactional_id: id, producer_id, producer_epoch, committed } = asked.decode()?;
-    check_versions(&host.state, &host.clients, asked)?;
-    if !may_transact(host.authorizer(), asked, id) {
+    let EndTxnRequest { transactional_id: id, producer_id, producer_epoch, committed } = context.decode()?;
+    check_versions(&host.state, &host.clients, context)?;
+    if !may_transact(host.authorizer(), context, id) {
         return Ok(respond(
             &mut host.clients,
-            asked,
+            context,
             &EndTxnResponse { error_code: ID_DENIED, ..Default::default() },
         ));
     }
     let (holder, raises_epoch) =
-        (incarnation(producer_id, producer_epoch), asked.header.version >= VERSION_OF_EPOCHS);
-    let question = host.address(Reach::Node, id, Wish::End { holder, commits: committed, raises_epoch });
-    Ok(kafka_ask_transaction(host, asked, Kept::EndTxn, question))
+        (incarnation(producer_id, producer_epoch), context.header.version >= VERSION_OF_EPOCHS);
+    let routed = host.address(Reach::Node, id, Wish::End { holder, commits: committed, raises_epoch });
+    Ok(kafka_ask_transaction(host, context, Kept::EndTxn, routed))
 }
 
 pub(super) fn response(version: i16, answer: &Answer) -> EndTxnResponse {

@@ -40,36 +40,36 @@ pub(super) const fn isolation(level: i8) -> Isolation {
 
 pub(super) fn kafka_fetch(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    if !host.clients.may_fetch(asked.from.connection) {
+    if !host.clients.may_fetch(context.from.connection) {
         return Ok(Flow::Wait);
     }
-    let request: KafkaRequest<'_> = asked.decode()?;
+    let request: KafkaRequest<'_> = context.decode()?;
     if request.session_id != 0 {
         // Fetch sessions (KIP-227) are not supported. After this error a client sends all its partitions in each request.
         let error_code = KafkaError::FetchSessionIdNotFound;
-        return Ok(respond(&mut host.clients, asked, &FetchResponse { error_code, ..Default::default() }));
+        return Ok(respond(&mut host.clients, context, &FetchResponse { error_code, ..Default::default() }));
     }
-    let Some(quota_bytes) = host.admit_fetch(asked.now.mono, asked.from.connection) else {
-        let throttle_time_ms = host.throttle_time_ms(asked.from.connection);
+    let Some(quota_bytes) = host.admit_fetch(context.now.mono, context.from.connection) else {
+        let throttle_time_ms = host.throttle_time_ms(context.from.connection);
         return Ok(respond(
             &mut host.clients,
-            asked,
+            context,
             &FetchResponse { throttle_time_ms, ..Default::default() },
         ));
     };
     let of = |topic: &FetchTopic<'_>| {
         let partitions = topic.partitions.iter().map(|part| part.partition).collect();
-        if asked.header.version >= VERSION_WITH_IDS {
-            asked_topic_id(host.authorizer(), asked, topic.topic_id, partitions)
+        if context.header.version >= VERSION_WITH_IDS {
+            asked_topic_id(host.authorizer(), context, topic.topic_id, partitions)
         } else {
-            asked_topic(host.authorizer(), asked, topic.topic, partitions)
+            asked_topic(host.authorizer(), context, topic.topic, partitions)
         }
     };
     let mut topics = Topics::new(request.topics.iter().map(of));
-    refuse_led_elsewhere_unless(&host.state, &host.kafka, asked.from, &mut topics, |id| {
+    refuse_led_elsewhere_unless(&host.state, &host.kafka, context.from, &mut topics, |id| {
         is_near(&host.state, id, request.rack_id)
     });
     let parts = topics.iter().zip(&request.topics).flat_map(|(topic, wanted)| {
@@ -83,13 +83,13 @@ pub(super) fn kafka_fetch(
         })
     });
     let mut parts: Vec<FetchPart> = topics.accepted(parts);
-    topics.servers = choose_servers(&host.state, asked.from, request.rack_id, &mut parts);
+    topics.servers = choose_servers(&host.state, context.from, request.rack_id, &mut parts);
     if parts.is_empty() {
-        return Ok(respond(&mut host.clients, asked, &topics.fetched(&[], false)));
+        return Ok(respond(&mut host.clients, context, &topics.fetched(&[], false)));
     }
     // Errors and redirects to another broker are returned immediately.
-    let is_sent_on = topics.servers.iter().any(|server| matches!(server, Server::Other(_)));
-    let wait_max = if parts.len() < topics.partitions() || is_sent_on { 0 } else { request.max_wait_ms };
+    let is_redirected = topics.servers.iter().any(|server| matches!(server, Server::Other(_)));
+    let wait_max = if parts.len() < topics.partitions() || is_redirected { 0 } else { request.max_wait_ms };
     let wanted = FetchRequest {
         wait_max: Duration::from_millis(u64::try_from(wait_max).unwrap_or(0)),
         bytes_min: usize::try_from(request.min_bytes).unwrap_or(0),
@@ -97,8 +97,8 @@ pub(super) fn kafka_fetch(
         parts,
     };
     let committed_only = isolation(request.isolation_level) == Isolation::Stable;
-    let form = asked.keep(Kept::Fetch { topics, committed_only });
-    Ok(host.fetch(asked.now.mono, asked.from, form, wanted, effects))
+    let form = context.keep(Kept::Fetch { topics, committed_only });
+    Ok(host.fetch(context.now.mono, context.from, form, wanted, effects))
 }
 
 impl Topics {

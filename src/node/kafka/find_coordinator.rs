@@ -27,20 +27,21 @@ const TRANSACTION: i8 = 1;
 
 pub(super) fn kafka_find_coordinator(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: FindCoordinatorRequest<'_> = asked.decode()?;
-    let brokers = brokers(&host.state, &host.kafka, asked.from);
+    let request: FindCoordinatorRequest<'_> = context.decode()?;
+    let brokers = brokers(&host.state, &host.kafka, context.from);
     let mut is_unknown = false;
-    let mut find = |key: &str| match coordinator(host.authorizer(), asked, request.key_type, key, &brokers) {
+    let mut find = |key: &str| match coordinator(host.authorizer(), context, request.key_type, key, &brokers)
+    {
         Ok(Broker { id, host, port, .. }) => (*id, host.clone(), *port, KafkaError::None),
         Err(code) => {
             is_unknown |= code == KafkaError::CoordinatorNotAvailable;
             (-1, "".into(), -1, code)
         }
     };
-    let response = if asked.header.version >= VERSION_OF_MANY {
+    let response = if context.header.version >= VERSION_OF_MANY {
         let coordinator = |key: &&str| {
             let (node_id, host, port, error_code) = find(key);
             let key = (*key).to_owned().into();
@@ -59,22 +60,22 @@ pub(super) fn kafka_find_coordinator(
     if is_unknown && request.key_type == TRANSACTION && host.state.coordinating("").is_none() {
         host.want_transactions_topic();
     }
-    Ok(respond(&mut host.clients, asked, &response))
+    Ok(respond(&mut host.clients, context, &response))
 }
 
 fn coordinator<'a>(
     authorizer: Authorizer<'_>,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     key_type: i8,
     key: &str,
     brokers: &'a Brokers,
 ) -> Result<&'a Broker, KafkaError> {
     let this = || brokers.of(authorizer.state.identity.node).ok_or(KafkaError::CoordinatorNotAvailable);
     match key_type {
-        GROUP if !is_permitted(authorizer, asked, Resource::group(key)) => {
+        GROUP if !is_permitted(authorizer, context, Resource::group(key)) => {
             Err(KafkaError::GroupAuthorizationFailed)
         }
-        TRANSACTION if !is_permitted(authorizer, asked, Resource::transactional_id(key)) => {
+        TRANSACTION if !is_permitted(authorizer, context, Resource::transactional_id(key)) => {
             Err(KafkaError::TransactionalIdAuthorizationFailed)
         }
         GROUP | TRANSACTION if authorizer.state.cluster.is_none() => this(),

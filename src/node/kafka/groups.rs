@@ -49,15 +49,15 @@ impl Named {
     /// Returns an error code for each partition, merging local rejections with the coordinator's `results`.
     pub(super) fn codes(&self, results: &Results) -> impl Iterator<Item = KafkaError> {
         let mut codes = codes(results);
-        (0..).map(move |place| {
-            let refused = self.refused.get(&place).copied();
+        (0..).map(move |position| {
+            let refused = self.refused.get(&position).copied();
             refused.unwrap_or_else(|| codes.next().expect("there is one for each"))
         })
     }
 
     /// Returns an error code for each partition, using `code` for all that were not rejected locally.
     pub(super) fn codes_or(&self, code: KafkaError) -> impl Iterator<Item = KafkaError> {
-        (0..).map(move |place| self.refused.get(&place).copied().unwrap_or(code))
+        (0..).map(move |position| self.refused.get(&position).copied().unwrap_or(code))
     }
 }
 
@@ -67,34 +67,39 @@ pub(super) type Results = Result<Vec<Result<(), GroupError>>, GroupError>;
 /// Forwards a request to the group coordinator. The client gets its response once the coordinator has responded.
 pub(super) fn kafka_ask_group(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     kept: Kept,
     request: Request,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let refusal = request.group().and_then(|group| refuse_group(host.authorizer(), asked, group));
-    kafka_ask_unless(host, refusal, asked, kept, request, effects)
+    let refusal = request.group().and_then(|group| refuse_group(host.authorizer(), context, group));
+    kafka_ask_unless(host, refusal, context, kept, request, effects)
 }
 
 /// Returns an error if the client is not authorized for the group.
-pub(super) fn refuse_group(authorizer: Authorizer<'_>, asked: &Asked<'_>, group: &str) -> Option<GroupError> {
-    (!is_permitted(authorizer, asked, Resource::group(group))).then_some(GroupError::NotPermitted)
+pub(super) fn refuse_group(
+    authorizer: Authorizer<'_>,
+    context: &Asked<'_>,
+    group: &str,
+) -> Option<GroupError> {
+    (!is_permitted(authorizer, context, Resource::group(group))).then_some(GroupError::NotPermitted)
 }
 
 /// The same as [`kafka_ask_group`](kafka_ask_group) where it is known whether the client may ask.
 pub(super) fn kafka_ask_unless(
     host: &mut ShardHost,
     refusal: Option<GroupError>,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     kept: Kept,
     request: Request,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let Some(refusal) = refusal else {
-        return Ok(host.ask_group(asked.now, asked.from, asked.keep(kept), request, None, effects));
+        return Ok(host.ask_group(context.now, context.from, context.keep(kept), request, None, effects));
     };
-    let bytes = asked.form(kept).group_answer(request.refuse(refusal), sight(host.authorizer(), asked.from));
-    host.clients.answer_at_once(asked.from.connection, bytes);
+    let bytes =
+        context.form(kept).group_answer(request.refuse(refusal), sight(host.authorizer(), context.from));
+    host.clients.answer_at_once(context.from.connection, bytes);
     Ok(Flow::Next)
 }
 
@@ -143,8 +148,8 @@ pub(super) fn code_of(error: &GroupError) -> KafkaError {
 
 /// Returns an error code for each item, in request order. If the whole request failed, every item gets that error.
 pub(super) fn codes(results: &Results) -> impl Iterator<Item = KafkaError> {
-    (0_usize..).map(move |place| match results {
-        Ok(results) => code(&results[place]),
+    (0_usize..).map(move |position| match results {
+        Ok(results) => code(&results[position]),
         Err(error) => code_of(error),
     })
 }

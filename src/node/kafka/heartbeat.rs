@@ -14,17 +14,17 @@ use crate::host::mail::Mail;
 
 pub(super) fn kafka_heartbeat(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: HeartbeatRequest<'_> = asked.decode()?;
+    let request: HeartbeatRequest<'_> = context.decode()?;
     let caller = Caller {
         group: request.group_id.to_owned(),
         member: request.member_id.to_owned(),
         instance: request.group_instance_id.map(str::to_owned),
         generation: request.generation_id,
     };
-    kafka_ask_group(host, asked, Kept::Member, Request::Heartbeat(caller), effects)
+    kafka_ask_group(host, context, Kept::Member, Request::Heartbeat(caller), effects)
 }
 
 pub(super) fn response(result: &Result<(), GroupError>) -> HeartbeatResponse {

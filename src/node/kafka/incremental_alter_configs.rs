@@ -18,17 +18,17 @@ use crate::host::mail::Mail;
 
 pub(super) fn kafka_incremental_alter_configs(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: IncrementalAlterConfigsRequest<'_> = asked.decode()?;
+    let request: IncrementalAlterConfigsRequest<'_> = context.decode()?;
     let wanted = request.resources.iter().map(wanted);
-    let may = |resource: Resource<'_>| is_permitted(host.authorizer(), asked, resource);
-    let changing = Changing::of(&host.state.catalog, wanted, may, request.validate_only)
+    let is_authorized = |resource: Resource<'_>| is_permitted(host.authorizer(), context, resource);
+    let changing = Changing::of(&host.state.catalog, wanted, is_authorized, request.validate_only)
         .refused_as(|refused| unless_known_elsewhere(&host.state, refused));
     let commands = changing.commands();
-    let form = asked.keep(Kept::IncrementalAlterConfigs(changing));
-    Ok(host.ask_controller(asked.from, form, commands, effects))
+    let form = context.keep(Kept::IncrementalAlterConfigs(changing));
+    Ok(host.ask_controller(context.from, form, commands, effects))
 }
 
 fn wanted<'a>(resource: &AlterConfigsResource<'a>) -> Wanted<'a> {

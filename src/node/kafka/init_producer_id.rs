@@ -28,38 +28,38 @@ const VERSION_OF_KAFKAJS: i16 = 1;
 
 pub(super) fn kafka_init_producer_id(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: InitProducerIdRequest<'_> = asked.decode()?;
+    let request: InitProducerIdRequest<'_> = context.decode()?;
     if let Some(id) = request.transactional_id {
-        check_versions(&host.state, &host.clients, asked)?;
-        if !may_transact(host.authorizer(), asked, id) {
+        check_versions(&host.state, &host.clients, context)?;
+        if !may_transact(host.authorizer(), context, id) {
             return Ok(respond(
                 &mut host.clients,
-                asked,
+                context,
                 &InitProducerIdResponse { error_code: ID_DENIED, ..Default::default() },
             ));
         }
-        if asked.header.version <= VERSION_OF_KAFKAJS && host.state.has_transactions() {
+        if context.header.version <= VERSION_OF_KAFKAJS && host.state.has_transactions() {
             host.groups.want_topic();
         }
         let held =
             (request.producer_id >= 0).then(|| incarnation(request.producer_id, request.producer_epoch));
         let timeout_ms = u32::try_from(request.transaction_timeout_ms).unwrap_or(0);
-        let question = host.address(Reach::Node, id, Wish::Init { timeout_ms, held });
-        return Ok(kafka_ask_transaction(host, asked, Kept::ProducerId, question));
+        let routed = host.address(Reach::Node, id, Wish::Init { timeout_ms, held });
+        return Ok(kafka_ask_transaction(host, context, Kept::ProducerId, routed));
     }
-    if !host.authorizer().permits_producer(asked.from, &asked.header.api) {
+    if !host.authorizer().permits_producer(context.from, &context.header.api) {
         let error_code = KafkaError::ClusterAuthorizationFailed;
         return Ok(respond(
             &mut host.clients,
-            asked,
+            context,
             &InitProducerIdResponse { error_code, ..Default::default() },
         ));
     }
     // As in Kafka, a producer that requests a newer epoch for its existing id gets a new id instead.
-    Ok(host.init_producer(asked.from, asked.keep(Kept::ProducerId), effects))
+    Ok(host.init_producer(context.from, context.keep(Kept::ProducerId), effects))
 }
 
 pub(super) fn response(producer: Result<ProducerId, &Refusal>) -> InitProducerIdResponse {

@@ -26,10 +26,10 @@ const VERSION_OF_SKIPPING: i16 = 9;
 
 pub(super) fn kafka_join_group(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: JoinGroupRequest<'_> = asked.decode()?;
+    let request: JoinGroupRequest<'_> = context.decode()?;
     let rebalance_timeout_ms = match request.rebalance_timeout_ms {
         // Version 0 has only a session timeout.
         -1 => request.session_timeout_ms,
@@ -42,13 +42,13 @@ pub(super) fn kafka_join_group(
         name: protocol.name.to_owned(),
         metadata: Bytes::copy_from_slice(protocol.metadata),
     });
-    let version = asked.header.version;
+    let version = context.header.version;
     let join = JoinGroup {
         group: request.group_id.to_owned(),
         member: request.member_id.to_owned(),
         instance: request.group_instance_id.map(str::to_owned),
-        client_id: asked.header.client_id.to_string(),
-        client_host: client_host(asked.from),
+        client_id: context.header.client_id.to_string(),
+        client_host: client_host(context.from),
         protocol_type: request.protocol_type.to_owned(),
         protocols: protocols.collect(),
         session_timeout: milliseconds(request.session_timeout_ms),
@@ -57,12 +57,12 @@ pub(super) fn kafka_join_group(
         can_skip_assignment: version >= VERSION_OF_SKIPPING,
         reason: request.reason.map(str::to_owned),
     };
-    kafka_ask_group(host, asked, Kept::Member, Request::Join(join), effects)
+    kafka_ask_group(host, context, Kept::Member, Request::Join(join), effects)
 }
 
 /// Converts a timeout. A negative one becomes zero, which the coordinator rejects.
-fn milliseconds(told: i32) -> Duration {
-    Duration::from_millis(u64::try_from(told).unwrap_or(0))
+fn milliseconds(millis: i32) -> Duration {
+    Duration::from_millis(u64::try_from(millis).unwrap_or(0))
 }
 
 pub(super) fn response<'a>(

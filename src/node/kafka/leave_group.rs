@@ -17,11 +17,11 @@ const VERSION_OF_MANY: i16 = 3;
 
 pub(super) fn kafka_leave_group(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: LeaveGroupRequest<'_> = asked.decode()?;
-    let members: Vec<Leaving> = if asked.header.version < VERSION_OF_MANY {
+    let request: LeaveGroupRequest<'_> = context.decode()?;
+    let members: Vec<Leaving> = if context.header.version < VERSION_OF_MANY {
         vec![Leaving { member: request.member_id.to_owned(), instance: None }]
     } else {
         let members = request.members.iter();
@@ -32,7 +32,7 @@ pub(super) fn kafka_leave_group(
         leaving.collect()
     };
     let leave = LeaveGroup { group: request.group_id.to_owned(), members: members.clone() };
-    kafka_ask_group(host, asked, Kept::LeaveGroup(members), Request::Leave(leave), effects)
+    kafka_ask_group(host, context, Kept::LeaveGroup(members), Request::Leave(leave), effects)
 }
 
 pub(super) fn response<'a>(

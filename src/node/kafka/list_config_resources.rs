@@ -28,28 +28,28 @@ const VERSION_OF_KINDS: i16 = 1;
 
 pub(super) fn kafka_list_config_resources(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: ListConfigResourcesRequest = asked.decode()?;
+    let request: ListConfigResourcesRequest = context.decode()?;
     let kinds = request.resource_types;
     let is_known = |kind: &i8| matches!(*kind, TOPIC | BROKER | GROUP) || OTHERS.contains(kind);
     if !kinds.iter().all(is_known) {
         let error_code = KafkaError::UnsupportedVersion;
         return Ok(respond(
             &mut host.clients,
-            asked,
+            context,
             &ListConfigResourcesResponse { error_code, ..Default::default() },
         ));
     }
     let is_wanted =
-        |kind| asked.header.version >= VERSION_OF_KINDS && (kinds.is_empty() || kinds.contains(&kind));
-    if is_wanted(TOPIC) && host.state.must_wait_for_topics(asked.now.mono, asked.from.connection) {
+        |kind| context.header.version >= VERSION_OF_KINDS && (kinds.is_empty() || kinds.contains(&kind));
+    if is_wanted(TOPIC) && host.state.must_wait_for_topics(context.now.mono, context.from.connection) {
         return Ok(Flow::Wait);
     }
     let mut others = Vec::new();
     if is_wanted(BROKER) {
-        let brokers = brokers(&host.state, &host.kafka, asked.from);
+        let brokers = brokers(&host.state, &host.kafka, context.from);
         others.extend(brokers.iter().map(|broker| resource(broker.id.to_string().into(), BROKER)));
     }
     if is_wanted(GROUP) {
@@ -57,7 +57,7 @@ pub(super) fn kafka_list_config_resources(
         others.extend(groups.into_iter().map(|group| resource(group.to_owned().into(), GROUP)));
     }
     let told = Told { topics: is_wanted(TOPIC).then(TopicWalk::new), others: others.into_iter() };
-    Ok(respond_with_list(host, asked, told))
+    Ok(respond_with_list(host, context, told))
 }
 
 /// The state of a response that is built incrementally.

@@ -25,18 +25,18 @@ pub(super) struct Filter {
 
 pub(super) fn kafka_list_groups(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: ListGroupsRequest<'_> = asked.decode()?;
+    let request: ListGroupsRequest<'_> = context.decode()?;
     let own = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect();
     let filter = Filter {
         states: own(&request.states_filter),
         types: own(&request.types_filter),
-        told: Written::new(asked.header.api, asked.header.version),
+        told: Written::new(context.header.api, context.header.version),
     };
     let all = Request::List(ListGroups::default());
-    kafka_ask_group(host, asked, Kept::ListGroups(filter), all, effects)
+    kafka_ask_group(host, context, Kept::ListGroups(filter), all, effects)
 }
 
 impl Form {

@@ -21,22 +21,22 @@ use crate::host::mail::Mail;
 
 pub(super) fn kafka_list_offsets(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    seek(host, asked, read, Kept::ListOffsets, effects)
+    seek(host, context, read, Kept::ListOffsets, effects)
 }
 
-fn read(asked: &Asked<'_>) -> Result<Sought, Closing> {
-    let request: ListOffsetsRequest<'_> = asked.decode()?;
-    let place = |part: ListOffsetsPartition| Place {
+fn read(context: &Asked<'_>) -> Result<Sought, Closing> {
+    let request: ListOffsetsRequest<'_> = context.decode()?;
+    let lookup = |part: ListOffsetsPartition| Place {
         partition: part.partition_index,
         leader_epoch: part.current_leader_epoch,
         position: position(part.timestamp),
     };
     let topics = request.topics.into_iter();
     let topics =
-        topics.map(|topic| (topic.name.to_owned(), topic.partitions.into_iter().map(place).collect()));
+        topics.map(|topic| (topic.name.to_owned(), topic.partitions.into_iter().map(lookup).collect()));
     let mut sought = Sought::new(topics.collect(), true);
     sought.isolation = super::fetch::isolation(request.isolation_level);
     Ok(sought)

@@ -37,10 +37,10 @@ pub(super) struct Filter {
 
 pub(super) fn kafka_list_transactions(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: ListTransactionsRequest<'_> = asked.decode()?;
+    let request: ListTransactionsRequest<'_> = context.decode()?;
     let whole =
         |pattern| RegexBuilder::new(&format!("^(?:{pattern})$")).size_limit(PATTERN_BYTES_MAX).build();
     let Ok(pattern) =
@@ -49,7 +49,7 @@ pub(super) fn kafka_list_transactions(
         let error_code = KafkaError::InvalidRegularExpression;
         return Ok(respond(
             &mut host.clients,
-            asked,
+            context,
             &ListTransactionsResponse { error_code, ..Default::default() },
         ));
     };
@@ -59,21 +59,21 @@ pub(super) fn kafka_list_transactions(
         open_for_ms: u64::try_from(request.duration_filter).ok(),
         pattern,
     };
-    let questions = host.state.address_all(Reach::Node, filter.open_for_ms.is_some());
+    let requests = host.state.address_all(Reach::Node, filter.open_for_ms.is_some());
     Ok(host.ask_transactions(
-        asked.from,
-        asked.keep(Kept::ListTransactions(Box::new(filter))),
-        questions,
+        context.from,
+        context.keep(Kept::ListTransactions(Box::new(filter))),
+        requests,
         None,
     ))
 }
 
 impl Filter {
-    fn takes(&self, told: &TransactionDescription) -> bool {
-        (self.states.is_empty() || self.states.contains(&told.state))
-            && (self.producers.is_empty() || self.producers.contains(&told.holder.producer.get()))
-            && self.open_for_ms.is_none_or(|ms| told.open_ms.is_some_and(|open_ms| open_ms > ms))
-            && self.pattern.as_ref().is_none_or(|pattern| pattern.is_match(&told.id))
+    fn takes(&self, description: &TransactionDescription) -> bool {
+        (self.states.is_empty() || self.states.contains(&description.state))
+            && (self.producers.is_empty() || self.producers.contains(&description.holder.producer.get()))
+            && self.open_for_ms.is_none_or(|ms| description.open_ms.is_some_and(|open_ms| open_ms > ms))
+            && self.pattern.as_ref().is_none_or(|pattern| pattern.is_match(&description.id))
     }
 
     pub(super) fn response(&self, answers: Vec<Answer>) -> ListTransactionsResponse<'_> {
@@ -81,13 +81,15 @@ impl Filter {
         for answer in answers {
             match answer {
                 Answer::Described(all) => {
-                    transaction_states.extend(all.into_iter().filter(|told| self.takes(told)).map(|told| {
-                        TransactionState {
-                            transactional_id: told.id.into(),
-                            producer_id: told.holder.producer.get(),
-                            transaction_state: told.state.into(),
-                        }
-                    }));
+                    transaction_states.extend(
+                        all.into_iter().filter(|description| self.takes(description)).map(|description| {
+                            TransactionState {
+                                transactional_id: description.id.into(),
+                                producer_id: description.holder.producer.get(),
+                                transaction_state: description.state.into(),
+                            }
+                        }),
+                    );
                 }
                 Answer::Refused(Code::NotLeader, _) => {}
                 answer => {

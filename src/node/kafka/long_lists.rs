@@ -49,8 +49,8 @@ impl<L: LongList> LongAnswer for Listing<L> {
     fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>> {
         while left.is_left() {
             if !self.list.tell_next(host, &mut self.told, left) {
-                let told = core::mem::replace(&mut self.told, Self::written(self.version));
-                let answer = self.list.answer(host, told).encode(self.correlation_id, self.version);
+                let encoded = core::mem::replace(&mut self.told, Self::written(self.version));
+                let answer = self.list.answer(host, encoded).encode(self.correlation_id, self.version);
                 return Some(answer.into_pieces().into_iter().map(Segment::made).collect());
             }
         }
@@ -63,9 +63,9 @@ impl<L: LongList> LongAnswer for Listing<L> {
 }
 
 /// Responds to a request with a list.
-pub(super) fn respond_with_list(host: &mut ShardHost, asked: &Asked<'_>, list: impl LongList) -> Flow {
-    let RequestHeader { version, correlation_id, .. } = asked.header;
-    host.answer_in_pieces(asked.from, Listing::new(version, correlation_id, list))
+pub(super) fn respond_with_list(host: &mut ShardHost, context: &Asked<'_>, list: impl LongList) -> Flow {
+    let RequestHeader { version, correlation_id, .. } = context.header;
+    host.answer_in_pieces(context.from, Listing::new(version, correlation_id, list))
 }
 
 /// Responds with a list in a response slot that is already reserved.
@@ -138,9 +138,13 @@ mod tests {
 
         client.node.shard_mut(0).state.catalog.apply(&Change::DeleteTopic { id: topic_id(TOPICS - 1) });
         client.node.pass(Duration::ZERO);
-        let told = names(&mut client, patient).expect("all of it is made");
-        assert!(told.is_sorted() && told.len() == TOPICS as usize - 1, "one has gone meanwhile");
-        assert_eq!(names(&mut client, patient).map(|told| told.len()), Some(1), "what was sent behind it");
+        let encoded = names(&mut client, patient).expect("all of it is made");
+        assert!(encoded.is_sorted() && encoded.len() == TOPICS as usize - 1, "one has gone meanwhile");
+        assert_eq!(
+            names(&mut client, patient).map(|encoded| encoded.len()),
+            Some(1),
+            "what was sent behind it"
+        );
     }
 
     #[test]

@@ -24,13 +24,13 @@ use crate::host::views::Authorizer;
 
 pub(super) fn kafka_metadata(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: MetadataRequest<'_> = asked.decode()?;
-    let is_for_all = |topics: &Vec<_>| asked.header.version == 0 && topics.is_empty();
+    let request: MetadataRequest<'_> = context.decode()?;
+    let is_for_all = |topics: &Vec<_>| context.header.version == 0 && topics.is_empty();
     let mut wanted = Wanted {
-        from: asked.from.clone(),
+        from: context.from.clone(),
         topics: None,
         denied: Topics::default(),
         topic_operations: request.include_topic_authorized_operations,
@@ -48,22 +48,22 @@ pub(super) fn kafka_metadata(
                 _ => drop(by.ids.insert(topic.topic_id)),
             }
         }
-        wanted.denied = take_denied(host.authorizer(), asked, &mut by);
+        wanted.denied = take_denied(host.authorizer(), context, &mut by);
         if host.kafka.auto_create_topics
             && request.allow_auto_topic_creation
             && !host.authorizer().is_fenced()
         {
-            wanted.denied.names.extend(take_not_to_create(host.authorizer(), asked, &mut by));
+            wanted.denied.names.extend(take_not_to_create(host.authorizer(), context, &mut by));
             let missing = by.names.iter().filter(|name| host.state.catalog.by_name(name).is_none());
             let (own, others): (Vec<_>, Vec<_>) = missing.partition(|name| is_internal(name));
             // If this node may not know all topics yet, no topic was denied above, so check the ACLs here.
             let judge = host.authorizer().judge();
-            let may_create = |resource: Resource<'_>| judge.grants(asked.from, Operation::Create, resource);
+            let may_create = |resource: Resource<'_>| judge.grants(context.from, Operation::Create, resource);
             let may_create_any = may_create(Resource::CLUSTER);
-            let is_made = |name: &&String| {
+            let is_creatable = |name: &&String| {
                 check_name(name).is_ok() && (may_create_any || may_create(Resource::topic(name)))
             };
-            wanted.created = others.into_iter().filter(is_made).cloned().collect();
+            wanted.created = others.into_iter().filter(is_creatable).cloned().collect();
             if own.iter().any(|name| *name == OFFSETS_TOPIC) {
                 host.groups.want_topic();
             }
@@ -71,11 +71,11 @@ pub(super) fn kafka_metadata(
         wanted.topics = Some(by);
     }
     let must_wait = match &wanted.topics {
-        None => host.state.must_wait_for_topics(asked.now.mono, asked.from.connection),
+        None => host.state.must_wait_for_topics(context.now.mono, context.from.connection),
         // Consumers temporarily drop topics for which they get no metadata, which makes their groups rebalance.
         Some(Topics { names, .. }) => {
             names.iter().any(|name| host.state.catalog.by_name(name).is_some())
-                && host.state.must_wait_for_names(asked.now.mono, asked.from.connection)
+                && host.state.must_wait_for_names(context.now.mono, context.from.connection)
         }
     };
     if must_wait {
@@ -86,28 +86,28 @@ pub(super) fn kafka_metadata(
         let (name, replication_factor) = (name.clone(), 0);
         Command::Create(CreateTopic { name, partitions, replication_factor, ..Default::default() })
     };
-    let mut mutations = host.mutations(asked.now.mono, asked.from, false);
+    let mut mutations = host.mutations(context.now.mono, context.from, false);
     let commands = wanted
         .created
         .iter()
         .map(create)
         .filter(|create| mutations.admit(&host.state.catalog, create))
         .collect();
-    let form = asked.keep(Kept::Metadata(Box::new(wanted)));
-    Ok(host.ask_for_mutations(asked.from, form, commands, &mutations, effects))
+    let form = context.keep(Kept::Metadata(Box::new(wanted)));
+    Ok(host.ask_for_mutations(context.from, form, commands, &mutations, effects))
 }
 
 /// Removes and returns the topics that the client is not authorized to describe.
-fn take_denied(authorizer: Authorizer<'_>, asked: &Asked<'_>, topics: &mut Topics) -> Topics {
+fn take_denied(authorizer: Authorizer<'_>, context: &Asked<'_>, topics: &mut Topics) -> Topics {
     let is_hidden = |id: &TopicId| {
         authorizer
             .state
             .catalog
             .by_id(*id)
-            .is_some_and(|topic| !is_topic_permitted(authorizer, asked, &topic.name))
+            .is_some_and(|topic| !is_topic_permitted(authorizer, context, &topic.name))
     };
     Topics {
-        names: topics.names.extract_if(.., |name| !is_topic_permitted(authorizer, asked, name)).collect(),
+        names: topics.names.extract_if(.., |name| !is_topic_permitted(authorizer, context, name)).collect(),
         ids: topics.ids.extract_if(.., |id| is_hidden(id)).collect(),
     }
 }
@@ -115,7 +115,7 @@ fn take_denied(authorizer: Authorizer<'_>, asked: &Asked<'_>, topics: &mut Topic
 /// Removes and returns the missing topics that the client is not authorized to create.
 fn take_not_to_create(
     authorizer: Authorizer<'_>,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     topics: &mut Topics,
 ) -> BTreeSet<String> {
     // Other nodes may know a topic that is missing here. The client will retry.
@@ -124,7 +124,7 @@ fn take_not_to_create(
     }
     let is_refused = |name: &String| {
         let is_missing = authorizer.state.catalog.by_name(name).is_none();
-        is_missing && !authorizer.permits_topic(asked.from, &asked.header.api, name)
+        is_missing && !authorizer.permits_topic(context.from, &context.header.api, name)
     };
     topics.names.extract_if(.., |name| is_refused(name)).collect()
 }

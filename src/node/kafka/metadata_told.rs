@@ -143,15 +143,15 @@ impl Told {
 
     fn tell<'a>(&mut self, authorizer: Authorizer<'_>, topic: &'a Topic) -> MetadataResponseTopic<'a> {
         let partition = |id: PartitionId| {
-            let place = place_of(authorizer.state, topic, id, &self.brokers);
+            let placement = place_of(authorizer.state, topic, id, &self.brokers);
             MetadataResponsePartition {
-                error_code: place.error(),
+                error_code: placement.error(),
                 partition_index: id.index.get().cast_signed(),
-                leader_id: place.leader_id,
-                leader_epoch: place.leader_epoch,
-                replica_nodes: place.replicas,
-                isr_nodes: place.live,
-                offline_replicas: place.offline,
+                leader_id: placement.leader_id,
+                leader_epoch: placement.leader_epoch,
+                replica_nodes: placement.replicas,
+                isr_nodes: placement.live,
+                offline_replicas: placement.offline,
             }
         };
         let partitions: Vec<_> = topic.partition_ids().map(partition).collect();

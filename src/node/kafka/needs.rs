@@ -74,8 +74,8 @@ impl Needs {
 }
 
 /// Returns whether the client is authorized to make this request on `resource`.
-pub(super) fn is_permitted(authorizer: Authorizer<'_>, asked: &Asked<'_>, resource: Resource<'_>) -> bool {
-    has_needed(authorizer, asked.needs, asked.from, &asked.header.api, resource)
+pub(super) fn is_permitted(authorizer: Authorizer<'_>, context: &Asked<'_>, resource: Resource<'_>) -> bool {
+    has_needed(authorizer, context.needs, context.from, &context.header.api, resource)
 }
 
 /// Like `is_permitted`, for a request that was received earlier.
@@ -100,8 +100,8 @@ pub(super) fn has_needed(
 }
 
 /// Returns whether the client is authorized to make this request on the topic `name`.
-pub(super) fn is_topic_permitted(authorizer: Authorizer<'_>, asked: &Asked<'_>, name: &str) -> bool {
-    is_permitted(authorizer, asked, Resource::topic(name))
+pub(super) fn is_topic_permitted(authorizer: Authorizer<'_>, context: &Asked<'_>, name: &str) -> bool {
+    is_permitted(authorizer, context, Resource::topic(name))
 }
 
 /// Defines functions that respond with nothing but an authorization error.

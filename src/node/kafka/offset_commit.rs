@@ -23,16 +23,16 @@ use crate::host::mail::Mail;
 
 pub(super) fn kafka_offset_commit(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: OffsetCommitRequest<'_> = asked.decode()?;
-    let refusal = refuse_group(host.authorizer(), asked, request.group_id);
+    let request: OffsetCommitRequest<'_> = context.decode()?;
+    let refusal = refuse_group(host.authorizer(), context, request.group_id);
     let mut named = Named::default();
     let mut offsets = Vec::new();
     for topic in &request.topics {
         let partitions = topic.partitions.iter();
-        let is_denied = refusal.is_none() && !is_topic_permitted(host.authorizer(), asked, topic.name);
+        let is_denied = refusal.is_none() && !is_topic_permitted(host.authorizer(), context, topic.name);
         let refused = is_denied.then_some(DENIED);
         named.push(topic.name, partitions.clone().map(|part| (part.partition_index, refused)));
         if is_denied {
@@ -49,8 +49,8 @@ pub(super) fn kafka_offset_commit(
     if named.is_refused() {
         return Ok(respond(
             &mut host.clients,
-            asked,
-            &named.committed(asked.header.version, &Ok(Vec::new())),
+            context,
+            &named.committed(context.header.version, &Ok(Vec::new())),
         ));
     }
     let commit = CommitOffsets {
@@ -64,7 +64,7 @@ pub(super) fn kafka_offset_commit(
         retention: u64::try_from(request.retention_time_ms).ok().map(Duration::from_millis),
         offsets,
     };
-    kafka_ask_unless(host, refusal, asked, Kept::OffsetCommit(named), Request::Commit(commit), effects)
+    kafka_ask_unless(host, refusal, context, Kept::OffsetCommit(named), Request::Commit(commit), effects)
 }
 
 /// From this version on, clients handle an unknown group. Older clients rejoin only after a stale generation error.

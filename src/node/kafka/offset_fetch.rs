@@ -31,12 +31,12 @@ const VERSION_OF_MANY: i16 = 8;
 
 pub(super) fn kafka_offset_fetch(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: OffsetFetchRequest<'_> = asked.decode()?;
+    let request: OffsetFetchRequest<'_> = context.decode()?;
     let wants_stable = request.require_stable;
-    if asked.header.version < VERSION_OF_MANY {
+    if context.header.version < VERSION_OF_MANY {
         let topics = request
             .topics
             .as_ref()
@@ -44,11 +44,11 @@ pub(super) fn kafka_offset_fetch(
         let fetch = FetchOffsets { group: request.group_id.to_owned(), topics, member: None, wants_stable };
         let names_topics = request.topics.is_some();
         let mut named = Named::default();
-        for topic in request.topics.iter().flatten().filter(|_| asked.header.version < VERSION_OF_ERRORS) {
+        for topic in request.topics.iter().flatten().filter(|_| context.header.version < VERSION_OF_ERRORS) {
             named.push(topic.name, topic.partition_indexes.iter().map(|&index| (index, None)));
         }
         let kept = Kept::OffsetFetch { named, names_topics };
-        return kafka_ask_group(host, asked, kept, Request::FetchOffsets(fetch), effects);
+        return kafka_ask_group(host, context, kept, Request::FetchOffsets(fetch), effects);
     }
     let fetch = |group: &OffsetFetchRequestGroup<'_>| {
         let topics = group
@@ -64,16 +64,16 @@ pub(super) fn kafka_offset_fetch(
         wants_stable || group.topics.is_some() || group.member_id.is_some()
     };
     let which = request.groups.iter().enumerate().filter(|(_, group)| says_which(group));
-    let wish = Wish::FetchOffsets(which.map(|(place, group)| (place, fetch(group))).collect());
+    let wish = Wish::FetchOffsets(which.map(|(position, group)| (position, fetch(group))).collect());
     let groups = request.groups.iter().map(|group| group.group_id.to_owned());
-    kafka_ask_about_groups(host, asked, wish, false, groups, effects)
+    kafka_ask_about_groups(host, context, wish, false, groups, effects)
 }
 
 /// Collects the partitions by topic, without duplicates.
 fn once<'a>(topics: impl Iterator<Item = (&'a str, &'a [i32])>) -> Vec<(String, Vec<PartitionIndex>)> {
-    let mut answered = BTreeSet::new();
+    let mut seen = BTreeSet::new();
     let of = |(name, indexes): (&'a str, &'a [i32])| {
-        let indexes = indexes.iter().filter(|&&index| answered.insert((name, index)));
+        let indexes = indexes.iter().filter(|&&index| seen.insert((name, index)));
         (name.to_owned(), indexes.map(|index| PartitionIndex(index.cast_unsigned())).collect())
     };
     topics.map(of).collect()

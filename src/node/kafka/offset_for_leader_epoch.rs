@@ -21,22 +21,22 @@ use crate::host::mail::Mail;
 
 pub(super) fn kafka_offset_for_leader_epoch(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    seek(host, asked, read, Kept::EpochEnds, effects)
+    seek(host, context, read, Kept::EpochEnds, effects)
 }
 
-fn read(asked: &Asked<'_>) -> Result<Sought, Closing> {
-    let request: OffsetForLeaderEpochRequest<'_> = asked.decode()?;
-    let place = |part: OffsetForLeaderPartition| Place {
+fn read(context: &Asked<'_>) -> Result<Sought, Closing> {
+    let request: OffsetForLeaderEpochRequest<'_> = context.decode()?;
+    let lookup = |part: OffsetForLeaderPartition| Place {
         partition: part.partition,
         leader_epoch: part.current_leader_epoch,
         position: Position::EpochEnd(LeaderEpoch(part.leader_epoch)),
     };
     let topics = request.topics.into_iter();
     let topics =
-        topics.map(|topic| (topic.topic.to_owned(), topic.partitions.into_iter().map(place).collect()));
+        topics.map(|topic| (topic.topic.to_owned(), topic.partitions.into_iter().map(lookup).collect()));
     Ok(Sought::new(topics.collect(), false))
 }
 

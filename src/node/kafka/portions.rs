@@ -30,7 +30,7 @@ use crate::hot::host::push_back;
 const PORTION_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Chunks that start later than this after the first no longer wait for capacity. Each chunk may wait a few seconds, and clients wait only
 /// half a minute for the whole response.
-const PATIENCE: Duration = Duration::from_secs(10);
+const CAPACITY_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// The chunked produce requests in progress on one shard.
 #[derive(Debug, Default)]
@@ -64,7 +64,7 @@ impl Portions {
 
     /// Returns whether the request of `connection` has used up its time to wait for capacity.
     pub(crate) fn has_waited(&self, now: Mono, connection: ConnectionId) -> bool {
-        self.requests.get(&connection).is_some_and(|request| now >= request.began + PATIENCE)
+        self.requests.get(&connection).is_some_and(|request| now >= request.began + CAPACITY_WAIT_MAX)
     }
 
     /// Records that all batches of a chunk have completed.
@@ -109,48 +109,57 @@ pub(super) fn needs_portions(state: &ShardState, parts: &[ProducePart<'_>]) -> b
     first_portion(parts, portion_bytes_max(state)).len() < parts.len()
 }
 
-pub(super) fn begin_portions(host: &mut ShardHost, asked: &Asked<'_>, topics: Topics, acks: Acks) {
-    let (id, began) = (asked.from.connection, asked.now.mono);
-    let RequestHeader { correlation_id, version, .. } = asked.header;
+pub(super) fn begin_portions(host: &mut ShardHost, context: &Asked<'_>, topics: Topics, acks: Acks) {
+    let (id, began) = (context.from.connection, context.now.mono);
+    let RequestHeader { correlation_id, version, .. } = context.header;
     let Some(connection) = host.clients.connections.get_mut(&id) else { return };
     let answer = (acks != Acks::None).then(|| connection.reserve_answer());
     host.stages.handle_request(began, connection.arrived());
-    let (results, is_under_way) = (Vec::new(), false);
-    let request = Portioned { topics, acks, answer, version, correlation_id, began, results, is_under_way };
+    let (results, is_in_flight) = (Vec::new(), false);
+    let request = Portioned {
+        topics,
+        acks,
+        answer,
+        version,
+        correlation_id,
+        began,
+        results,
+        is_under_way: is_in_flight,
+    };
     host.kafka_work.portions.requests.insert(id, request);
 }
 
 /// Starts the next chunk of a request if the previous one has completed, and responds after the last one.
 pub(super) fn produce_portions(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     request: &ProduceRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Flow {
-    let (id, bytes_max) = (asked.from.connection, portion_bytes_max(&host.state));
+    let (id, bytes_max) = (context.from.connection, portion_bytes_max(&host.state));
     let Some(begun) = host.kafka_work.portions.requests.get(&id) else { return Flow::Next };
-    let sender = sender_of(asked, request);
+    let sender = sender_of(context, request);
     let (acks, parts) = (begun.acks, accepted_parts(&begun.topics, request, sender.as_ref()));
     while let Some(begun) = host.kafka_work.portions.requests.get_mut(&id) {
         if begun.is_under_way {
             return Flow::Wait;
         }
-        let portion = first_portion(&parts[begun.results.len()..], bytes_max);
-        if portion.is_empty() {
+        let chunk = first_portion(&parts[begun.results.len()..], bytes_max);
+        if chunk.is_empty() {
             break;
         }
         // Set this first: the whole chunk may complete before `produce` returns.
         begun.is_under_way = true;
-        let flow = host.produce(asked.now, asked.from, None, acks, portion.iter().copied(), effects);
+        let flow = host.produce(context.now, context.from, None, acks, chunk.iter().copied(), effects);
         if flow == Flow::Wait {
             // The chunk is waiting for capacity, so none of it is in flight.
             host.kafka_work.portions.requests.entry(id).and_modify(|begun| begun.is_under_way = false);
             return Flow::Wait;
         }
     }
-    parts.iter().for_each(|part| push_back(host, asked.now.mono, id, part.partition, part.batch.len()));
-    host.charge_produced(asked.now.mono, id, asked.body.len());
-    answer_portions(host, asked.now.mono, id);
+    parts.iter().for_each(|part| push_back(host, context.now.mono, id, part.partition, part.batch.len()));
+    host.charge_produced(context.now.mono, id, context.body.len());
+    answer_portions(host, context.now.mono, id);
     Flow::Next
 }
 

@@ -42,20 +42,20 @@ pub(super) const VERSION_OF_ENROLLING: i16 = 12;
 
 pub(super) fn kafka_produce(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: ProduceRequest<'_> = asked.decode()?;
-    if host.kafka_work.portions.has_begun(asked.from.connection) {
-        return Ok(produce_portions(host, asked, &request, effects));
+    let request: ProduceRequest<'_> = context.decode()?;
+    if host.kafka_work.portions.has_begun(context.from.connection) {
+        return Ok(produce_portions(host, context, &request, effects));
     }
     if request.transactional_id.is_some() {
-        check_versions(&host.state, &host.clients, asked)?;
+        check_versions(&host.state, &host.clients, context)?;
     }
     let of = |topic: &TopicProduceData<'_>| {
         asked_topic(
             host.authorizer(),
-            asked,
+            context,
             topic.name,
             topic.partition_data.iter().map(|part| part.index).collect(),
         )
@@ -67,69 +67,69 @@ pub(super) fn kafka_produce(
         -1 => Acks::All,
         _ => {
             (0..topics.partitions()).for_each(|place| topics.refuse(place, KafkaError::InvalidRequiredAcks));
-            return Ok(answer_refused(host, asked, Acks::All, &topics));
+            return Ok(answer_refused(host, context, Acks::All, &topics));
         }
     };
     topics.refuse_unknown(code_of(host.state.why_unknown()));
-    refuse_led_elsewhere(&host.state, &host.kafka, asked.from, &mut topics);
-    if asked.header.version < VERSION_OF_ZSTD {
+    refuse_led_elsewhere(&host.state, &host.kafka, context.from, &mut topics);
+    if context.header.version < VERSION_OF_ZSTD {
         let parts = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
         let compressed = parts.enumerate().filter(|(_, part)| {
             BatchHeader::parse(batch_of(part)).is_ok_and(|header| header.codec() == Ok(Codec::Zstd))
         });
         compressed.for_each(|(place, _)| topics.refuse(place, KafkaError::UnsupportedCompressionType));
     }
-    if request.transactional_id.is_some_and(|id| !may_transact(host.authorizer(), asked, id)) {
+    if request.transactional_id.is_some_and(|id| !may_transact(host.authorizer(), context, id)) {
         (0..topics.partitions()).for_each(|place| topics.refuse(place, ID_DENIED));
     }
-    keep_order(&mut host.data, asked, &mut topics, &request);
-    let sender = sender_of(asked, &request);
+    keep_order(&mut host.data, context, &mut topics, &request);
+    let sender = sender_of(context, &request);
     let parts = accepted_parts(&topics, &request, sender.as_ref());
     if parts.is_empty() {
-        return Ok(answer_refused(host, asked, acks, &topics));
+        return Ok(answer_refused(host, context, acks, &topics));
     }
     if needs_portions(&host.state, &parts) {
-        begin_portions(host, asked, topics, acks);
-        return Ok(produce_portions(host, asked, &request, effects));
+        begin_portions(host, context, topics, acks);
+        return Ok(produce_portions(host, context, &request, effects));
     }
     let has_refused = parts.len() < topics.partitions();
-    let form = asked.keep(Kept::Produce(topics));
-    let flow = host.produce(asked.now, asked.from, Some(form), acks, parts.into_iter(), effects);
+    let form = context.keep(Kept::Produce(topics));
+    let flow = host.produce(context.now, context.from, Some(form), acks, parts.into_iter(), effects);
     if flow == Flow::Next {
-        host.charge_produced(asked.now.mono, asked.from.connection, asked.body.len());
+        host.charge_produced(context.now.mono, context.from.connection, context.body.len());
     }
     if flow == Flow::Next && acks == Acks::None && has_refused {
-        close_for_refused(&mut host.clients, asked.from.connection);
+        close_for_refused(&mut host.clients, context.from.connection);
     }
     Ok(flow)
 }
 
 /// Ensures that a batch rejected before it reaches its partition's shard is not overtaken by later batches of the same producer.
-fn keep_order(data: &mut DataPath, asked: &Asked<'_>, topics: &mut Topics, request: &ProduceRequest<'_>) {
+fn keep_order(data: &mut DataPath, context: &Asked<'_>, topics: &mut Topics, request: &ProduceRequest<'_>) {
     let parts = request
         .topic_data
         .iter()
         .flat_map(|topic| topic.partition_data.iter().map(|part| ((topic.name, part.index), batch_of(part))));
     for (place, (named, batch)) in parts.enumerate() {
         if topics.is_refused(place) || is_too_large(batch) {
-            data.refusals.note(asked.now.mono, asked.from.connection, named, batch);
-        } else if data.refusals.is_behind(asked.now.mono, asked.from.connection, named, batch) {
+            data.refusals.note(context.now.mono, context.from.connection, named, batch);
+        } else if data.refusals.is_behind(context.now.mono, context.from.connection, named, batch) {
             topics.note_behind_refused(place);
         }
     }
 }
 
 /// Completes a request that has no batch left to append.
-fn answer_refused(host: &mut ShardHost, asked: &Asked<'_>, acks: Acks, topics: &Topics) -> Flow {
+fn answer_refused(host: &mut ShardHost, context: &Asked<'_>, acks: Acks, topics: &Topics) -> Flow {
     // Leadership may have moved to another node since the request began to wait for capacity.
-    host.data.congestion.forget(asked.from.connection);
-    host.charge_produced(asked.now.mono, asked.from.connection, asked.body.len());
+    host.data.congestion.forget(context.from.connection);
+    host.charge_produced(context.now.mono, context.from.connection, context.body.len());
     if acks != Acks::None {
-        let throttle_time_ms = host.throttle_time_ms(asked.from.connection);
-        return respond(&mut host.clients, asked, &topics.produced([], throttle_time_ms));
+        let throttle_time_ms = host.throttle_time_ms(context.from.connection);
+        return respond(&mut host.clients, context, &topics.produced([], throttle_time_ms));
     }
     if topics.partitions() > 0 {
-        close_for_refused(&mut host.clients, asked.from.connection);
+        close_for_refused(&mut host.clients, context.from.connection);
     }
     Flow::Next
 }
@@ -140,8 +140,8 @@ pub(super) fn close_for_refused(clients: &mut Clients, id: ConnectionId) {
 }
 
 /// Returns the transactional producer, if the request has a transactional id.
-pub(super) fn sender_of(asked: &Asked<'_>, request: &ProduceRequest<'_>) -> Option<Sender> {
-    let version = asked.header.version;
+pub(super) fn sender_of(context: &Asked<'_>, request: &ProduceRequest<'_>) -> Option<Sender> {
+    let version = context.header.version;
     request.transactional_id.map(|id| Sender {
         id: id.into(),
         enrols: version >= VERSION_OF_ENROLLING,

@@ -25,7 +25,7 @@ pub(super) fn uuid(id: &[u8; 16]) -> String {
     const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     let number = u128::from_be_bytes(*id);
     // 21 digits of 6 bits, then the last 2 bits padded with 4 zero bits.
-    let digits = (0..21).map(|place| number >> (122 - 6 * place)).chain([number << 4]);
+    let digits = (0..21).map(|index| number >> (122 - 6 * index)).chain([number << 4]);
     digits.map(|digit| char::from(DIGITS[(digit & 63) as usize])).collect()
 }
 

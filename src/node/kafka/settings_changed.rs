@@ -79,8 +79,12 @@ impl Changing {
             let change = if times[&(wanted.kind, wanted.name)] > 1 {
                 Err(refuse(KafkaError::InvalidRequest, "Each resource must appear at most once."))
             } else {
-                let thing = thing_of(wanted.kind, wanted.name);
-                if may(thing) { wanted.change(catalog) } else { Err(Refused::denied(thing.kind)) }
+                let acl_resource = thing_of(wanted.kind, wanted.name);
+                if may(acl_resource) {
+                    wanted.change(catalog)
+                } else {
+                    Err(Refused::denied(acl_resource.kind))
+                }
             };
             let checked = change.and_then(|change| {
                 if !validate_only {
@@ -156,10 +160,10 @@ impl Wanted<'_> {
     /// Builds the change to a topic. The controller computes the resulting settings, because the local ones may be stale.
     fn change_topic(&self, topic: &Topic) -> Result<Option<AlterTopic>, Refused> {
         self.check()?;
-        let told = of_topic(&topic.configs);
+        let described = of_topic(&topic.configs);
         let (mut set, mut unset, mut lists) = (Vec::new(), Vec::new(), Vec::new());
         for &(key, change) in &self.changes {
-            let known = told.iter().find(|told| told.key == key);
+            let known = described.iter().find(|described| described.key == key);
             let exists = known.is_some() || is_known(key);
             match change {
                 Change::Set(value) if exists => {
@@ -250,7 +254,7 @@ fn change_list(
     values: &str,
     adds: bool,
 ) -> Result<ListChange, Refused> {
-    if known.is_none_or(|told| told.kind != Kind::List) {
+    if known.is_none_or(|described| described.kind != Kind::List) {
         return Err(no_list(key, adds));
     }
     Ok(ListChange {

@@ -267,12 +267,12 @@ pub(super) fn of_broker<'a>(started_with: Vec<(&'a str, Kind, Cow<'a, str>)>) ->
         synonyms: vec![(key.into(), value, Source::Broker)],
     });
     let defaults = TOPIC_SETTINGS.iter().filter_map(|known| {
-        let told = known.tell(None);
-        Some(DescribedSetting { key: known.broker_key?.into(), read_only: true, ..told })
+        let descriptions = known.tell(None);
+        Some(DescribedSetting { key: known.broker_key?.into(), read_only: true, ..descriptions })
     });
-    let mut told: Vec<DescribedSetting<'a>> = own.chain(defaults).collect();
-    told.sort_by(|a, b| a.key.cmp(&b.key));
-    told
+    let mut descriptions: Vec<DescribedSetting<'a>> = own.chain(defaults).collect();
+    descriptions.sort_by(|a, b| a.key.cmp(&b.key));
+    descriptions
 }
 
 impl<'a> DescribedSetting<'a> {
@@ -360,9 +360,13 @@ mod tests {
             ("moon.phase".to_owned(), "full".to_owned()),
             ("retention.bytes".to_owned(), "5".to_owned()),
         ]);
-        let told = of_topic(&configs);
-        assert_eq!(told.len(), TOPIC_SETTINGS.len(), "one more of another version, and not the internal one");
-        let of = |key: &str| told.iter().find(|told| told.key == key).unwrap();
+        let descriptions = of_topic(&configs);
+        assert_eq!(
+            descriptions.len(),
+            TOPIC_SETTINGS.len(),
+            "one more of another version, and not the internal one"
+        );
+        let of = |key: &str| descriptions.iter().find(|descriptions| descriptions.key == key).unwrap();
         let retention = of("retention.bytes").clone().described(true, false);
         assert_eq!((retention.value.as_deref(), retention.config_source), (Some("5"), 1));
         let synonyms: Vec<_> = retention.synonyms.iter().map(|from| (&*from.name, from.source)).collect();

@@ -90,21 +90,21 @@ pub(super) fn kafka_ask_about_groups(
 impl SeveralGroups {
     fn next_question(&mut self) -> Option<Request> {
         loop {
-            let (place, group) = self.groups.next()?;
-            let question = match &mut self.wish {
+            let (position, group) = self.groups.next()?;
+            let request = match &mut self.wish {
                 Wish::Describe => Request::Describe(group.clone()),
                 Wish::DescribeConsumers => Request::DescribeConsumers(group.clone()),
                 Wish::Delete => Request::Delete(group.clone()),
                 Wish::FetchOffsets(fetches) => {
                     let all = || FetchOffsets { group: group.clone(), ..FetchOffsets::default() };
-                    Request::FetchOffsets(fetches.remove(&place).unwrap_or_else(all))
+                    Request::FetchOffsets(fetches.remove(&position).unwrap_or_else(all))
                 }
             };
             if self.asked.insert(group.clone()) {
                 let names_topics =
-                    matches!(question, Request::FetchOffsets(FetchOffsets { topics: Some(_), .. }));
+                    matches!(request, Request::FetchOffsets(FetchOffsets { topics: Some(_), .. }));
                 self.under_way.push_back(UnderWay { group, names_topics });
-                return Some(question);
+                return Some(request);
             }
         }
     }
@@ -152,9 +152,9 @@ impl Form {
     pub(crate) fn refuse_group_question(
         &self,
         authorizer: Authorizer<'_>,
-        question: &Request,
+        request: &Request,
     ) -> Option<GroupError> {
-        let (Kept::SeveralGroups(groups), Some(group)) = (&self.kept, question.group()) else { return None };
+        let (Kept::SeveralGroups(groups), Some(group)) = (&self.kept, request.group()) else { return None };
         let SeveralGroups { from, api, needs, .. } = &**groups;
         (!has_needed(authorizer, *needs, from, api, Resource::group(group)))
             .then_some(GroupError::NotPermitted)
@@ -171,22 +171,24 @@ impl Form {
         let Kept::SeveralGroups(groups) = self.take_kept() else {
             unreachable!("only those are told of one by one")
         };
-        let SeveralGroups { wish, told, .. } = *groups;
+        let SeveralGroups { wish, told: encoded, .. } = *groups;
         match wish {
             Wish::Describe => self.encode_long(&DescribeGroupsResponse {
-                groups: Elements::Written(told),
+                groups: Elements::Written(encoded),
                 ..Default::default()
             }),
             Wish::DescribeConsumers => self.encode_long(&ConsumerGroupDescribeResponse {
-                groups: Elements::Written(told),
+                groups: Elements::Written(encoded),
                 ..Default::default()
             }),
             Wish::Delete => self.encode_long(&DeleteGroupsResponse {
-                results: Elements::Written(told),
+                results: Elements::Written(encoded),
                 ..Default::default()
             }),
-            Wish::FetchOffsets(_) => self
-                .encode_long(&OffsetFetchResponse { groups: Elements::Written(told), ..Default::default() }),
+            Wish::FetchOffsets(_) => self.encode_long(&OffsetFetchResponse {
+                groups: Elements::Written(encoded),
+                ..Default::default()
+            }),
         }
     }
 }

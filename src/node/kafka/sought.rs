@@ -85,7 +85,7 @@ impl Sought {
     }
 
     /// Resolves the next partitions as far as the allowance permits. Returns whether all are resolved.
-    fn go_on(&mut self, authorizer: Authorizer<'_>, asked: &Asked<'_>, left: &mut Allowance) -> bool {
+    fn go_on(&mut self, authorizer: Authorizer<'_>, context: &Asked<'_>, left: &mut Allowance) -> bool {
         let led_by_other = led_by_other(authorizer.state);
         while left.is_left() {
             if let Some(Place { partition: index, leader_epoch, position }) = self.places.next() {
@@ -109,7 +109,7 @@ impl Sought {
             } else if let Some((name, places)) = self.left.next() {
                 left.spend(TOPIC_STEPS);
                 let indexes = places.iter().map(|place| place.partition).collect();
-                let topic = asked_topic(authorizer, asked, name, indexes);
+                let topic = asked_topic(authorizer, context, name, indexes);
                 if let Some(seen) = &mut self.seen {
                     seen.begin(&topic);
                 }
@@ -128,29 +128,29 @@ impl Sought {
 /// response context.
 pub(super) fn seek(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     read: impl FnOnce(&Asked<'_>) -> Result<Sought, Closing>,
     keep: fn(Topics) -> Kept,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let begun = host.kafka_work.seeking.0.remove(&asked.from.connection);
-    let mut sought = begun.map_or_else(|| read(asked), Ok)?;
+    let begun = host.kafka_work.seeking.0.remove(&context.from.connection);
+    let mut lookup = begun.map_or_else(|| read(context), Ok)?;
     // Small requests are never suspended.
     let mut left =
-        if is_large(asked.body.len()) { host.clients.turns.left() } else { Allowance::new(usize::MAX) };
-    let is_whole = sought.go_on(host.authorizer(), asked, &mut left);
-    if is_large(asked.body.len()) {
+        if is_large(context.body.len()) { host.clients.turns.left() } else { Allowance::new(usize::MAX) };
+    let is_whole = lookup.go_on(host.authorizer(), context, &mut left);
+    if is_large(context.body.len()) {
         host.clients.turns.set_left(left);
     }
     if !is_whole {
-        host.kafka_work.seeking.0.insert(asked.from.connection, sought);
-        host.clients.turns.postpone(asked.from.connection);
+        host.kafka_work.seeking.0.insert(context.from.connection, lookup);
+        host.clients.turns.postpone(context.from.connection);
         return Ok(Flow::Wait);
     }
-    let Sought { topics, wanted, .. } = sought;
+    let Sought { topics, wanted, .. } = lookup;
     let wanted = topics.accepted(wanted.into_iter());
-    let form = asked.keep(keep(topics));
-    Ok(host.list_offsets(asked.from, form, wanted, effects))
+    let form = context.keep(keep(topics));
+    Ok(host.list_offsets(context.from, form, wanted, effects))
 }
 
 #[cfg(test)]

@@ -15,10 +15,10 @@ use crate::host::mail::Mail;
 
 pub(super) fn kafka_sync_group(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: SyncGroupRequest<'_> = asked.decode()?;
+    let request: SyncGroupRequest<'_> = context.decode()?;
     let assignments = request.assignments.iter();
     let sync = SyncGroup {
         from: Caller {
@@ -33,7 +33,7 @@ pub(super) fn kafka_sync_group(
             .map(|given| (given.member_id.to_owned(), Bytes::copy_from_slice(given.assignment)))
             .collect(),
     };
-    kafka_ask_group(host, asked, Kept::Member, Request::Sync(sync), effects)
+    kafka_ask_group(host, context, Kept::Member, Request::Sync(sync), effects)
 }
 
 pub(super) fn response<'a>(synced: Result<&'a Synced, &'a GroupError>) -> SyncGroupResponse<'a> {

@@ -99,7 +99,7 @@ impl Topics {
         let first = self.partitions;
         self.partitions += topic.partitions.len();
         if topic.is_denied {
-            (first..self.partitions).for_each(|place| self.refuse(place, DENIED));
+            (first..self.partitions).for_each(|position| self.refuse(position, DENIED));
         }
         self.topics.push(topic);
     }
@@ -110,39 +110,39 @@ impl Topics {
     }
 
     /// Rejects the partition at this position among all partitions of the request.
-    pub(super) fn refuse(&mut self, place: usize, code: KafkaError) {
-        if !self.is_denied(place) {
-            self.refused.insert(place, PartRefused { code, leader: (-1, -1) });
+    pub(super) fn refuse(&mut self, position: usize, code: KafkaError) {
+        if !self.is_denied(position) {
+            self.refused.insert(position, PartRefused { code, leader: (-1, -1) });
         }
     }
 
     /// Returns whether the partition at this position failed authorization. That error takes precedence over all others.
-    fn is_denied(&self, place: usize) -> bool {
-        self.refused.get(&place).is_some_and(|refused| refused.code == DENIED)
+    fn is_denied(&self, position: usize) -> bool {
+        self.refused.get(&position).is_some_and(|refused| refused.code == DENIED)
     }
 
     /// Rejects the partitions of topics that this node does not know.
     pub(super) fn refuse_unknown(&mut self, code: KafkaError) {
-        let mut place = 0;
+        let mut position = 0;
         for topic in &self.topics {
-            let next = place + topic.partitions.len();
+            let next = position + topic.partitions.len();
             if topic.id == NO_TOPIC && !topic.is_denied {
                 let refused = PartRefused { code, leader: (-1, -1) };
-                self.refused.extend((place..next).map(|place| (place, refused)));
+                self.refused.extend((position..next).map(|position| (position, refused)));
             }
-            place = next;
+            position = next;
         }
     }
 
     /// Rejects the partition at this position because another broker, or none, is its leader.
-    pub(super) fn refuse_for(&mut self, place: usize, leader: Option<(&Broker, LeaderEpoch)>) {
-        if self.is_denied(place) {
+    pub(super) fn refuse_for(&mut self, position: usize, leader: Option<(&Broker, LeaderEpoch)>) {
+        if self.is_denied(position) {
             return;
         }
         let code = KafkaError::NotLeaderOrFollower;
         let known = leader.filter(|(_, epoch)| *epoch >= LeaderEpoch(0));
         let leader = known.map_or((-1, -1), |(broker, epoch)| (broker.id, epoch.get()));
-        self.refused.insert(place, PartRefused { code, leader });
+        self.refused.insert(position, PartRefused { code, leader });
         if let Some((broker, _)) = known
             && !self.leaders.contains(broker)
         {
@@ -156,23 +156,23 @@ impl Topics {
     }
 
     /// Returns whether the partition at this position was rejected.
-    pub(super) fn is_refused(&self, place: usize) -> bool {
-        self.refused.contains_key(&place)
+    pub(super) fn is_refused(&self, position: usize) -> bool {
+        self.refused.contains_key(&position)
     }
 
     /// Records that the batch at this position follows a rejected batch.
-    pub(super) fn note_behind_refused(&mut self, place: usize) {
-        self.behind_refused.insert(place);
+    pub(super) fn note_behind_refused(&mut self, position: usize) {
+        self.behind_refused.insert(position);
     }
 
     /// Returns whether the batch at this position follows a rejected batch.
-    pub(super) fn is_behind_refused(&self, place: usize) -> bool {
-        self.behind_refused.contains(&place)
+    pub(super) fn is_behind_refused(&self, position: usize) -> bool {
+        self.behind_refused.contains(&position)
     }
 
     /// Filters per-partition items, given in request order, down to those of the accepted partitions.
     pub(super) fn accepted<P>(&self, asked: impl Iterator<Item = P>) -> Vec<P> {
-        let accepted = asked.enumerate().filter(|&(place, _)| !self.is_refused(place));
+        let accepted = asked.enumerate().filter(|&(position, _)| !self.is_refused(position));
         accepted.map(|(_, part)| part).collect()
     }
 
@@ -185,16 +185,16 @@ impl Topics {
         topic: impl Fn(&'a Topic, Vec<P>) -> T,
     ) -> Vec<T> {
         let mut results = results.into_iter();
-        let mut place = 0;
+        let mut position = 0;
         let of = |asked: &'a Topic| {
             let mut parts = Vec::with_capacity(asked.partitions.len());
             for &index in &asked.partitions {
-                let result = match self.refused.get(&place) {
+                let result = match self.refused.get(&position) {
                     Some(&refused) => Err(refused),
                     None => Ok(results.next().expect("each accepted partition has a result")),
                 };
                 parts.push(partition(asked, index, result));
-                place += 1;
+                position += 1;
             }
             topic(asked, parts)
         };
@@ -226,8 +226,8 @@ impl Seen {
     }
 
     /// Records a partition at this position. Returns its previous position if it is a duplicate.
-    pub(super) fn note(&mut self, partition: i32, place: usize) -> Option<usize> {
-        self.places.insert((self.topic, partition), place)
+    pub(super) fn note(&mut self, partition: i32, position: usize) -> Option<usize> {
+        self.places.insert((self.topic, partition), position)
     }
 }
 

@@ -27,8 +27,8 @@ pub(super) const fn incarnation(producer: i64, epoch: i16) -> Incarnation {
 }
 
 /// Returns whether a client is authorized to produce with a transactional id.
-pub(super) fn may_transact(authorizer: Authorizer<'_>, asked: &Asked<'_>, id: &str) -> bool {
-    authorizer.permits(asked.from, &asked.header.api, Operation::Write, Resource::transactional_id(id))
+pub(super) fn may_transact(authorizer: Authorizer<'_>, context: &Asked<'_>, id: &str) -> bool {
+    authorizer.permits(context.from, &context.header.api, Operation::Write, Resource::transactional_id(id))
 }
 
 /// Closes a connection to which only the older transaction protocol was advertised, so that its client requests the API versions again. A
@@ -37,20 +37,21 @@ pub(super) fn may_transact(authorizer: Authorizer<'_>, asked: &Asked<'_>, id: &s
 pub(super) fn check_versions(
     state: &ShardState,
     clients: &Clients,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
 ) -> Result<(), Closing> {
-    let is_outdated = clients.connections.get(&asked.from.connection).is_some_and(|it| it.has_older_versions);
+    let is_outdated =
+        clients.connections.get(&context.from.connection).is_some_and(|it| it.has_older_versions);
     if is_outdated && state.has_transactions() { Err(Closing::OlderVersions) } else { Ok(()) }
 }
 
 /// Forwards a request to the transaction coordinator. The client gets its response once the coordinator has responded.
 pub(super) fn kafka_ask_transaction(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     kept: Kept,
-    question: Addressed,
+    routed: Addressed,
 ) -> Flow {
-    host.ask_transactions(asked.from, asked.keep(kept), vec![question], None)
+    host.ask_transactions(context.from, context.keep(kept), vec![routed], None)
 }
 
 /// Returns the Kafka error code that makes a client react correctly to a coordinator's response.

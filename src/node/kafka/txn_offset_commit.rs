@@ -33,20 +33,21 @@ pub(super) const VERSION_OF_ENROLLING: i16 = 5;
 
 pub(super) fn kafka_txn_offset_commit(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: TxnOffsetCommitRequest<'_> = asked.decode()?;
-    check_versions(&host.state, &host.clients, asked)?;
-    let denied = if may_transact(host.authorizer(), asked, request.transactional_id) {
-        refuse_group(host.authorizer(), asked, request.group_id).map(|_| KafkaError::GroupAuthorizationFailed)
+    let request: TxnOffsetCommitRequest<'_> = context.decode()?;
+    check_versions(&host.state, &host.clients, context)?;
+    let denied = if may_transact(host.authorizer(), context, request.transactional_id) {
+        refuse_group(host.authorizer(), context, request.group_id)
+            .map(|_| KafkaError::GroupAuthorizationFailed)
     } else {
         Some(ID_DENIED)
     };
     let (mut named, mut offsets) = (Named::default(), Vec::new());
     for topic in &request.topics {
-        let refused =
-            denied.or_else(|| (!is_topic_permitted(host.authorizer(), asked, topic.name)).then_some(DENIED));
+        let refused = denied
+            .or_else(|| (!is_topic_permitted(host.authorizer(), context, topic.name)).then_some(DENIED));
         named.push(topic.name, topic.partitions.iter().map(|part| (part.partition_index, refused)));
         offsets.extend(topic.partitions.iter().filter(|_| refused.is_none()).map(|part| CommitOffset {
             topic: topic.name.to_owned(),
@@ -57,7 +58,7 @@ pub(super) fn kafka_txn_offset_commit(
         }));
     }
     if offsets.is_empty() {
-        return Ok(respond(&mut host.clients, asked, &named.committed_in_transaction(&Ok(Vec::new()))));
+        return Ok(respond(&mut host.clients, context, &named.committed_in_transaction(&Ok(Vec::new()))));
     }
     let from = Caller {
         group: request.group_id.to_owned(),
@@ -66,15 +67,15 @@ pub(super) fn kafka_txn_offset_commit(
         generation: request.generation_id,
     };
     let holder = incarnation(request.producer_id, request.producer_epoch);
-    let only_checks = asked.header.version < VERSION_OF_ENROLLING;
-    let question =
+    let only_checks = context.header.version < VERSION_OF_ENROLLING;
+    let routed =
         host.address_group(Reach::Cluster, (request.transactional_id, holder), request.group_id, only_checks);
     let then =
         OffsetsToCommit { holder, commit: CommitOffsets { from, retention: None, offsets }, original: None };
     Ok(host.ask_transactions(
-        asked.from,
-        asked.keep(Kept::TxnOffsetCommit(named)),
-        vec![question],
+        context.from,
+        context.keep(Kept::TxnOffsetCommit(named)),
+        vec![routed],
         Some(then),
     ))
 }

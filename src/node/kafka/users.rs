@@ -38,14 +38,14 @@ pub(super) struct Changing(Vec<(String, Option<Refused>)>);
 type LoginChange = (Mechanism, Option<Credentials>);
 
 /// Rejects an unauthorized request with an error for each user.
-pub(super) fn refuse(clients: &mut Clients, asked: &Asked<'_>) -> Result<Flow, Closing> {
-    let request: AlterUserScramCredentialsRequest<'_> = asked.decode()?;
+pub(super) fn refuse(clients: &mut Clients, context: &Asked<'_>) -> Result<Flow, Closing> {
+    let request: AlterUserScramCredentialsRequest<'_> = context.decode()?;
     let deletions = request.deletions.iter().map(|deletion| deletion.name);
     let names = deletions.chain(request.upsertions.iter().map(|upsertion| upsertion.name));
     let names: BTreeSet<&str> = names.collect();
     let refused = |name: &str| (name.to_owned(), Some(Refused::denied(Kind::Cluster)));
     let refused = Changing(names.into_iter().map(refused).collect());
-    Ok(respond(clients, asked, &refused.response(Vec::new())))
+    Ok(respond(clients, context, &refused.response(Vec::new())))
 }
 
 pub(super) fn kafka_describe_users(
@@ -93,10 +93,10 @@ pub(super) fn kafka_describe_users(
 
 pub(super) fn kafka_alter_users(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: AlterUserScramCredentialsRequest<'_> = asked.decode()?;
+    let request: AlterUserScramCredentialsRequest<'_> = context.decode()?;
     let deletions = request.deletions.iter().map(|deletion| {
         let change = mechanism(deletion.name, deletion.mechanism).map(|mechanism| (mechanism, None));
         (deletion.name, change)
@@ -123,8 +123,8 @@ pub(super) fn kafka_alter_users(
         };
         changing.push((name.to_owned(), refused));
     }
-    let form = asked.keep(Kept::AlterUsers(Changing(changing)));
-    Ok(host.ask_controller(asked.from, form, commands, effects))
+    let form = context.keep(Kept::AlterUsers(Changing(changing)));
+    Ok(host.ask_controller(context.from, form, commands, effects))
 }
 
 impl Changing {

@@ -28,14 +28,14 @@ pub(super) type Markers = Vec<(i64, Topics)>;
 
 pub(super) fn kafka_write_txn_markers(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    context: &Asked<'_>,
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let request: WriteTxnMarkersRequest<'_> = asked.decode()?;
+    let request: WriteTxnMarkersRequest<'_> = context.decode()?;
     let is_permitted =
-        host.authorizer().judge().allows(asked.from, Operation::ClusterAction, Resource::CLUSTER)
-            || is_permitted(host.authorizer(), asked, Resource::CLUSTER);
-    let (mut markers, mut questions) = (Markers::new(), Vec::new());
+        host.authorizer().judge().allows(context.from, Operation::ClusterAction, Resource::CLUSTER)
+            || is_permitted(host.authorizer(), context, Resource::CLUSTER);
+    let (mut markers, mut leader_requests) = (Markers::new(), Vec::new());
     for wanted in request.markers {
         let marker = Marker {
             producer: ProducerId(wanted.producer_id),
@@ -53,18 +53,18 @@ pub(super) fn kafka_write_txn_markers(
             .iter()
             .flat_map(|topic| topic.partitions.iter().map(|&index| topic.partition(index)))
             .collect();
-        for (place, partition) in all.into_iter().enumerate() {
+        for (position, partition) in all.into_iter().enumerate() {
             if !is_permitted {
-                topics.refuse(place, KafkaError::ClusterAuthorizationFailed);
+                topics.refuse(position, KafkaError::ClusterAuthorizationFailed);
             } else if host.state.catalog.topic_of(partition).is_none() {
-                topics.refuse(place, KafkaError::UnknownTopicOrPartition);
+                topics.refuse(position, KafkaError::UnknownTopicOrPartition);
             } else {
-                questions.push(Ok(Errand::mark(partition, marker)));
+                leader_requests.push(Ok(Errand::mark(partition, marker)));
             }
         }
         markers.push((wanted.producer_id, topics));
     }
-    Ok(host.ask_transactions(asked.from, asked.keep(Kept::Markers(markers)), questions, None))
+    Ok(host.ask_transactions(context.from, context.keep(Kept::Markers(markers)), leader_requests, None))
 }
 
 pub(super) fn response<'a>(markers: &'a Markers, answers: &[Answer]) -> WriteTxnMarkersResponse<'a> {

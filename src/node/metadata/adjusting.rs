@@ -17,7 +17,7 @@ use crate::host::mail::Mail;
 /// The cost, in steps, of adjusting one partition.
 const PARTITION_STEPS: usize = 3;
 /// The number of partitions processed between checks of the allowance. Most of them may belong to other shards.
-const AT_ONCE: u32 = 16;
+const PARTITIONS_PER_CHUNK: u32 = 16;
 
 /// A range of partitions of one topic.
 #[derive(Debug)]
@@ -51,7 +51,7 @@ impl Adjusting {
     fn take_next(&mut self) -> Option<Part> {
         let part = self.left.front_mut()?;
         let (from, end) = (part.partitions.start, part.partitions.end);
-        let next = Part { partitions: from..end.min(from + AT_ONCE), ..*part };
+        let next = Part { partitions: from..end.min(from + PARTITIONS_PER_CHUNK), ..*part };
         part.partitions.start = next.partitions.end;
         if part.partitions.is_empty() {
             self.left.pop_front();
@@ -63,11 +63,11 @@ impl Adjusting {
     fn take(&mut self, id: PartitionId) -> bool {
         let index = id.index.get();
         let has = |part: &Part| part.are_new && part.topic == id.topic && part.partitions.contains(&index);
-        let Some(place) = self.left.iter().position(has) else { return false };
-        let Some(Part { partitions, .. }) = self.left.remove(place) else { return false };
+        let Some(position) = self.left.iter().position(has) else { return false };
+        let Some(Part { partitions, .. }) = self.left.remove(position) else { return false };
         for rest in [index + 1..partitions.end, partitions.start..index] {
             if !rest.is_empty() {
-                self.left.insert(place, Part { topic: id.topic, partitions: rest, are_new: true });
+                self.left.insert(position, Part { topic: id.topic, partitions: rest, are_new: true });
             }
         }
         true
@@ -115,11 +115,11 @@ impl ShardHost {
     }
 
     /// Immediately creates those of the requested partitions of this shard that are still queued as new.
-    pub(crate) fn adjust_first(&mut self, asked: impl IntoIterator<Item = PartitionId>) {
+    pub(crate) fn adjust_first(&mut self, requested: impl IntoIterator<Item = PartitionId>) {
         if self.metadata_work.adjusting.left.is_empty() {
             return;
         }
-        for id in asked {
+        for id in requested {
             if self.metadata_work.adjusting.take(id) {
                 let index = id.index.get();
                 self.adjust(&Part { topic: id.topic, partitions: index..index + 1, are_new: true });

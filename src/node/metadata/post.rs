@@ -83,8 +83,8 @@ impl ShardHost {
         letter: Letter<MetadataPost>,
         effects: &mut Effects<Mail>,
     ) {
-        for line in self.peers.metadata_post.open(from, letter) {
-            match line {
+        for message in self.peers.metadata_post.open(from, letter) {
+            match message {
                 MetadataPost::Apply { change } => {
                     self.apply(&change, effects);
                     self.tell_applied(effects);
@@ -102,8 +102,8 @@ impl ShardHost {
                 MetadataPost::Inherit => self.state.inherit_partitions(),
                 MetadataPost::Current => self.state.note_current(),
                 MetadataPost::Lease(status) => self.handle_lease_status(status, effects),
-                MetadataPost::Growth(line) => self.handle_growth_post(now, from, line, effects),
-                MetadataPost::Relay(line) => self.handle_relay_post(now, line),
+                MetadataPost::Growth(message) => self.handle_growth_post(now, from, message, effects),
+                MetadataPost::Relay(message) => self.handle_relay_post(now, message),
                 MetadataPost::RoomGivenUp => self.state.store.note_room_given_up(now),
                 MetadataPost::Leaders { changes } => self.note_leaders(&changes),
             }

@@ -65,19 +65,19 @@ impl ShardHost {
         Flow::Next
     }
 
-    fn go_on_deciding(&mut self, mut deciding: Deciding, effects: &mut Effects<Mail>) {
-        while let Some(command) = deciding.left.pop_front() {
-            if let Some(refusal) = refuse_command(self.authorizer(), &deciding.from, &command) {
-                deciding.decided.push(Err(refusal));
+    fn go_on_deciding(&mut self, mut pending: Deciding, effects: &mut Effects<Mail>) {
+        while let Some(command) = pending.left.pop_front() {
+            if let Some(refusal) = refuse_command(self.authorizer(), &pending.from, &command) {
+                pending.decided.push(Err(refusal));
                 continue;
             }
-            deciding.change =
-                PendingChange::begin(self, &deciding.from, || command.describe(&self.state.catalog));
-            let number = self.requests.insert(Waiting::Decisions(deciding));
+            pending.change =
+                PendingChange::begin(self, &pending.from, || command.describe(&self.state.catalog));
+            let number = self.requests.insert(Waiting::Decisions(pending));
             self.send_command(number, command, effects);
             return;
         }
-        self.answer_decisions(deciding.reply, deciding.decided);
+        self.answer_decisions(pending.reply, pending.decided);
     }
 
     /// Handles a decision of the controller, which every shard already knows of.
@@ -88,12 +88,12 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         match self.requests.remove(number) {
-            Some(Waiting::Decisions(mut deciding)) => {
+            Some(Waiting::Decisions(mut pending)) => {
                 let outcome = Outcome::of(decision.as_ref().err().map(|refusal| refusal.reason));
-                self.access.audit.finish(core::mem::take(&mut deciding.change), outcome);
-                deciding.decided.push(decision);
+                self.access.audit.finish(core::mem::take(&mut pending.change), outcome);
+                pending.decided.push(decision);
                 // The response that delivered the decision has freed the capacity for another request.
-                self.go_on_deciding(deciding, effects);
+                self.go_on_deciding(pending, effects);
             }
             Some(Waiting::PeerDecision { peer, request }) => {
                 self.state.answer_decision_of_peer(peer, request, decision);
@@ -110,9 +110,9 @@ impl ShardHost {
     /// On shard 0: fails the waiting commands if the disk has been too full to log a change for a long time.
     pub(crate) fn answer_changes_without_room(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         if self.state.store.is_log_held_up_for_long(now) {
-            let answers: Vec<_> =
+            let decisions: Vec<_> =
                 self.state.controller.iter_mut().flat_map(Controller::give_up_waiting).collect();
-            for (origin, decision) in answers {
+            for (origin, decision) in decisions {
                 self.tell_decision(origin, decision, effects);
             }
         }
@@ -159,8 +159,8 @@ impl ShardHost {
                 self.state.note_applied(&change, logged.base_offset.plus(1));
                 self.apply(&change, effects);
                 for shard in 1..shards {
-                    let line = MetadataPost::Apply { change: change.clone() };
-                    self.peers.metadata_post.push(ShardId(shard), line);
+                    let message = MetadataPost::Apply { change: change.clone() };
+                    self.peers.metadata_post.push(ShardId(shard), message);
                 }
                 self.poll_metadata_post(effects);
                 self.tell_applied(effects);

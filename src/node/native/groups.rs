@@ -138,9 +138,9 @@ impl Form {
 
 /// Decodes another node's groups, sorted by name, from the frame that it encoded for a client.
 pub(crate) fn listings(frame: &[u8]) -> Result<Vec<GroupListing>, GroupError> {
-    let told = frame::split(frame, u32::MAX).ok().flatten();
-    let told = told.and_then(|(frame, _)| frame::decode::<ListGroupsResponse>(frame.body).ok());
-    let ListGroupsResponse { error, mut groups } = told.ok_or(GroupError::Unavailable)?;
+    let decoded = frame::split(frame, u32::MAX).ok().flatten();
+    let decoded = decoded.and_then(|(frame, _)| frame::decode::<ListGroupsResponse>(frame.body).ok());
+    let ListGroupsResponse { error, mut groups } = decoded.ok_or(GroupError::Unavailable)?;
     if error != 0 {
         let known = [GroupError::Loading, GroupError::NotCoordinator];
         return Err(known.into_iter().find(|known| code(known) == error).unwrap_or(GroupError::Unavailable));

@@ -80,14 +80,14 @@ pub(super) fn native_decommission(
     let Some(DecommissionRequest { node, stays, throttle }) = decode(&mut host.clients, from, frame) else {
         return Flow::Next;
     };
-    let wish = match host.state.refuse_to_part_with(node).filter(|_| !stays) {
+    let change = match host.state.refuse_to_part_with(node).filter(|_| !stays) {
         Some(words) => Err(host.state.refuse_to_judge().unwrap_or_else(|| invalid(words))),
         None if host.state.is_all_here(&[node]) => {
             Err(invalid(format!("node {node} runs alone, and has no cluster to leave")))
         }
         None => Ok(LayoutChange::Leave { node, is_leaving: !stays, throttle }),
     };
-    change_layout(host, from, frame, wish, effects)
+    change_layout(host, from, frame, change, effects)
 }
 
 pub(super) fn native_recover(
@@ -115,12 +115,12 @@ fn change_layout(
     host: &mut ShardHost,
     from: &Requester,
     frame: &Frame<'_>,
-    wish: Result<LayoutChange, Refusal>,
+    change: Result<LayoutChange, Refusal>,
     effects: &mut Effects<Mail>,
 ) -> Flow {
-    match wish {
-        Ok(wish) => {
-            host.ask_controller(from, Form::of(frame).into(), [Command::Layout(wish)].into(), effects)
+    match change {
+        Ok(change) => {
+            host.ask_controller(from, Form::of(frame).into(), [Command::Layout(change)].into(), effects)
         }
         Err(refusal) => {
             host.clients.answer_at_once(from.connection, Form::of(frame).refuse(&refusal));

@@ -17,17 +17,17 @@ const ACLS_A_STEP: usize = 4;
 
 /// A response that is being built.
 #[derive(Debug)]
-struct Told {
+struct AclsBuilder {
     form: Form,
     last: Option<Acl>,
     acls: Vec<AclEntry>,
 }
 
 pub(super) fn native_list_acls(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
-    host.answer_in_pieces(from, Told { form: Form::of(frame), last: None, acls: Vec::new() })
+    host.answer_in_pieces(from, AclsBuilder { form: Form::of(frame), last: None, acls: Vec::new() })
 }
 
-impl LongAnswer for Told {
+impl LongAnswer for AclsBuilder {
     fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>> {
         let permissions = host.state.catalog.permissions();
         while left.is_left() {

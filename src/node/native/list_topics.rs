@@ -17,7 +17,7 @@ use crate::host::requester::Requester;
 
 /// A response that is being built.
 #[derive(Debug)]
-struct Told {
+struct TopicListBuilder {
     form: Form,
     from: Requester,
     /// Whether to include internal topics.
@@ -36,11 +36,11 @@ pub(super) fn native_list_topics(host: &mut ShardHost, from: &Requester, frame: 
     let (form, internal) = (Form::of(frame), request.internal);
     host.answer_in_pieces(
         from,
-        Told { form, from: from.clone(), internal, walk: TopicWalk::new(), topics: Vec::new() },
+        TopicListBuilder { form, from: from.clone(), internal, walk: TopicWalk::new(), topics: Vec::new() },
     )
 }
 
-impl LongAnswer for Told {
+impl LongAnswer for TopicListBuilder {
     fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>> {
         while left.is_left() {
             left.spend(1);

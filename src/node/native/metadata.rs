@@ -34,7 +34,7 @@ const PARTITIONS_A_STEP: usize = 8;
 
 /// A response that is being built.
 #[derive(Debug)]
-struct Told {
+struct MetadataBuilder {
     form: Form,
     from: Requester,
     left: Left,
@@ -71,10 +71,10 @@ pub(super) fn native_metadata(host: &mut ShardHost, from: &Requester, frame: &Fr
     };
     let (topics, leaders) = (Vec::new(), with_leaders.then(Vec::new));
     let (form, asker) = (Form::of(frame), from.clone());
-    host.answer_in_pieces(from, Told { form, from: asker, left, topics, leaders, partitions: 0 })
+    host.answer_in_pieces(from, MetadataBuilder { form, from: asker, left, topics, leaders, partitions: 0 })
 }
 
-impl Told {
+impl MetadataBuilder {
     /// Returns the next topic, or `None` after the last.
     fn next(&mut self, authorizer: Authorizer<'_>) -> Option<Next> {
         let Self { from, left, .. } = self;
@@ -134,7 +134,7 @@ impl Told {
     }
 }
 
-impl LongAnswer for Told {
+impl LongAnswer for MetadataBuilder {
     fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>> {
         while left.is_left() {
             left.spend(1);

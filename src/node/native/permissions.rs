@@ -119,19 +119,21 @@ pub(super) fn may_ask_group(
 }
 
 /// Removes the offsets of topics that the client may not see from an encoded group response, which may come from another node.
-pub(crate) fn without_hidden_offsets(authorizer: Authorizer<'_>, from: &Requester, answer: Bytes) -> Bytes {
+pub(crate) fn without_hidden_offsets(authorizer: Authorizer<'_>, from: &Requester, response: Bytes) -> Bytes {
     let judge = authorizer.judge();
     if !judge.is_strict() {
-        return answer;
+        return response;
     }
-    let Ok(Some((told, _))) = frame::split(&answer, u32::MAX) else { return answer };
-    if told.header.error != 0 || told.header.api != Api::CommittedOffsets.number() {
-        return answer;
+    let Ok(Some((response_frame, _))) = frame::split(&response, u32::MAX) else { return response };
+    if response_frame.header.error != 0 || response_frame.header.api != Api::CommittedOffsets.number() {
+        return response;
     }
-    let Ok(mut body) = frame::decode::<CommittedOffsetsResponse>(told.body) else { return answer };
+    let Ok(mut body) = frame::decode::<CommittedOffsetsResponse>(response_frame.body) else {
+        return response;
+    };
     let count = body.offsets.len();
     body.offsets.retain(|offset| judge.shows(from, Resource::topic(&offset.topic)));
-    if body.offsets.len() == count { answer } else { Form::of(&told).encode(&body) }
+    if body.offsets.len() == count { response } else { Form::of(&response_frame).encode(&body) }
 }
 
 pub(super) fn native_alter_acls(

@@ -20,7 +20,7 @@ use crate::host::requester::Requester;
 
 /// A list response that is being built.
 #[derive(Debug)]
-struct Told {
+struct QuotasBuilder {
     form: Form,
     last: Option<Entity>,
     quotas: Vec<QuotaEntry>,
@@ -54,10 +54,10 @@ pub(super) fn native_alter_quota(
 }
 
 pub(super) fn native_list_quotas(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
-    host.answer_in_pieces(from, Told { form: Form::of(frame), last: None, quotas: Vec::new() })
+    host.answer_in_pieces(from, QuotasBuilder { form: Form::of(frame), last: None, quotas: Vec::new() })
 }
 
-impl LongAnswer for Told {
+impl LongAnswer for QuotasBuilder {
     fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>> {
         while left.is_left() {
             left.spend(1);

@@ -48,7 +48,7 @@ pub(super) fn native_abort_transaction(host: &mut ShardHost, from: &Requester, f
     let Some(AbortTransactionRequest { id }) = decode(&mut host.clients, from, frame) else {
         return Flow::Next;
     };
-    let wish = match AbortTarget::decode(frame.payload) {
+    let action = match AbortTarget::decode(frame.payload) {
         Some(target) => Wish::AbortOnly(target),
         None if frame.payload.is_empty() => Wish::Abort,
         None => {
@@ -64,7 +64,7 @@ pub(super) fn native_abort_transaction(host: &mut ShardHost, from: &Requester, f
             return Flow::Next;
         }
     };
-    native_wish(host, from, frame, &id, wish)
+    native_wish(host, from, frame, &id, action)
 }
 
 pub(super) fn native_list_transactions(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
@@ -82,13 +82,13 @@ pub(super) fn native_list_transactions(host: &mut ShardHost, from: &Requester, f
     }
 }
 
-fn native_wish(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>, id: &str, wish: Wish) -> Flow {
-    let operation = if wish == Wish::Describe { Operation::Describe } else { Operation::Write };
+fn native_wish(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>, id: &str, action: Wish) -> Flow {
+    let operation = if action == Wish::Describe { Operation::Describe } else { Operation::Write };
     if !may(&mut host.context(), from, frame, operation, Resource::transactional_id(id)) {
         return Flow::Next;
     }
-    let question = host.address(Reach::Cluster, id, wish);
-    host.ask_transactions(from, Form::of(frame).into(), vec![question], None)
+    let request = host.address(Reach::Cluster, id, action);
+    host.ask_transactions(from, Form::of(frame).into(), vec![request], None)
 }
 
 pub(super) fn native_produce_in_transaction(
@@ -103,7 +103,7 @@ pub(super) fn native_produce_in_transaction(
     if !may(&mut host.context(), from, frame, Operation::Write, Resource::transactional_id(&id)) {
         return Flow::Next;
     }
-    let question = match refuse_records(
+    let request = match refuse_records(
         host.authorizer(),
         from,
         &Api::ProduceInTransaction,
@@ -119,11 +119,11 @@ pub(super) fn native_produce_in_transaction(
             Err(if error.reason.may_pass() { Code::NotLeader } else { Code::UnknownPartition }.into())
         }
     };
-    if question.is_ok() {
+    if request.is_ok() {
         push_back(host, now, from.connection, partition, frame.payload.len());
     }
     host.charge_produced(now, from.connection, frame.body.len() + frame.payload.len());
-    host.ask_transactions(from, Form::of(frame).into(), vec![question], None)
+    host.ask_transactions(from, Form::of(frame).into(), vec![request], None)
 }
 
 pub(super) fn native_commit_in_transaction(
@@ -142,11 +142,11 @@ pub(super) fn native_commit_in_transaction(
     {
         return Flow::Next;
     }
-    let question = host.address_group(Reach::Cluster, (&id, holder), &commit.from.group, false);
+    let request = host.address_group(Reach::Cluster, (&id, holder), &commit.from.group, false);
     host.ask_transactions(
         from,
         Form::of(frame).into(),
-        vec![question],
+        vec![request],
         Some(OffsetsToCommit { holder, commit, original }),
     )
 }
@@ -175,8 +175,8 @@ impl Form {
 
     fn listed_transactions(self, answers: Vec<Answer>) -> Bytes {
         let mut transactions = Vec::new();
-        for answer in answers {
-            let code = match answer {
+        for result in answers {
+            let code = match result {
                 Answer::Described(some) => {
                     transactions.extend(some);
                     continue;
@@ -199,7 +199,7 @@ impl Form {
 }
 
 /// Returns an upper bound on the encoded size of a description, in bytes.
-fn bytes_max(told: &TransactionDescription) -> usize {
-    let topics = told.topics.iter().map(|topic| 48 + topic.name.len() + 4 * topic.partitions.len());
-    112 + told.id.len() + topics.sum::<usize>()
+fn bytes_max(description: &TransactionDescription) -> usize {
+    let topics = description.topics.iter().map(|topic| 48 + topic.name.len() + 4 * topic.partitions.len());
+    112 + description.id.len() + topics.sum::<usize>()
 }

@@ -41,7 +41,7 @@ pub(super) fn native_vouch(
     };
     let stamp =
         context.access.login_desk.logins.voucher.as_ref().and_then(|voucher| voucher.check_proof(&secret.0));
-    let vouched = if let Some(stamp) = stamp {
+    let impersonated = if let Some(stamp) = stamp {
         match caller {
             None => Ok((None, None, None)),
             Some(VouchedCaller { address, user, has_certificate }) => {
@@ -61,7 +61,7 @@ pub(super) fn native_vouch(
     } else {
         Err((ErrorCode::Unsupported, NOT_FOR_CLIENTS))
     };
-    match vouched {
+    match impersonated {
         Ok((address, user, session)) => {
             let connection = context.clients.connections.entry(from.connection);
             connection.and_modify(|connection| connection.vouch(address, user, session));

@@ -32,12 +32,12 @@ impl Links {
             return self.lose(now, to, Loss::Closed);
         };
         let answer = self.links.get_mut(&to).and_then(|link| link.handle_answer(bytes));
-        let judged = match answer.map(|answer| frame::split(answer, GREETING_BYTES_MAX)) {
+        let validated = match answer.map(|answer| frame::split(answer, GREETING_BYTES_MAX)) {
             None | Some(Ok(None)) => Ok(None),
             Some(Ok(Some((frame, _)))) => read_answer(&self.this, to, &frame).map(Some),
             Some(Err(error)) => Err(not_a_node(&error)),
         };
-        match judged {
+        match validated {
             Ok(None) => effects.push(Effect::Receive { connection, into: None }),
             Ok(Some(greeting)) => {
                 effects.push(Effect::Receive { connection, into: None });
@@ -73,8 +73,8 @@ impl Links {
             // The peer was reached at a known address, which is all that a probe would show.
             self.accept_verified(now, to.node, process, effects);
         }
-        let is_whole = self.links.iter().all(|(other, link)| other.node != to.node || link.is_up());
-        if is_whole && self.problems.handle_over(to.node) && self.speaks() {
+        let is_fully_connected = self.links.iter().all(|(other, link)| other.node != to.node || link.is_up());
+        if is_fully_connected && self.problems.handle_over(to.node) && self.speaks() {
             tracing::info!("node {} ({}) is connected", to.node, self.nodes[&to.node].addresses.told());
         }
     }
@@ -101,7 +101,7 @@ impl Links {
             _ => (Party::Client, Err(frame::FrameError::Malformed)),
         };
         let (proof, ends) = self.incoming.get(&connection).map(|incoming| (incoming.proof, incoming.ends))?;
-        let judged = hello.map_err(|error| no_hello(&error)).and_then(|hello| {
+        let validated = hello.map_err(|error| no_hello(&error)).and_then(|hello| {
             let instance = Instance::from_payload(frame.payload).map_err(|error| no_hello(&error))?;
             let host = listening_host(&instance, ends.map(|ends| ends.remote.ip()));
             self.check_proof(hello.from.node, proof)?;
@@ -114,7 +114,7 @@ impl Links {
             self.check_process(now, &greeting)?;
             Ok(greeting)
         });
-        match judged {
+        match validated {
             Ok(greeting) => {
                 let welcome = Welcome { version: greeting.version, from: self.this.clone() };
                 let segments = encode(Kind::Welcome, &welcome, [self.instance.to_payload()]);
@@ -156,11 +156,11 @@ impl Links {
         effects: &mut Effects<M>,
     ) -> Option<Sender> {
         let sender = Sender { peer: who(&greeting.from), generation: greeting.from.generation };
-        let former = self
+        let previous = self
             .incoming_of(sender.peer.node)
             .find(|(_, incoming)| incoming.from().is_some_and(|from| from.peer == sender.peer));
-        if let Some((former, _)) = former {
-            self.hang_up(former, effects);
+        if let Some((previous, _)) = previous {
+            self.hang_up(previous, effects);
         }
         let incoming = self.incoming.get_mut(&connection)?;
         incoming.greet(now, sender, greeting.process());

@@ -237,9 +237,9 @@ impl Links {
 
     /// The connections that wait for the verification of `process`.
     fn unverified(&self, node: NodeId, process: Process) -> Vec<ConnectionId> {
-        let is_its = |greeting: &Greeting| greeting.from.node == node && greeting.process() == process;
+        let is_match = |greeting: &Greeting| greeting.from.node == node && greeting.process() == process;
         let waiting =
-            self.incoming.iter().filter(|(_, incoming)| incoming.unverified.as_deref().is_some_and(is_its));
+            self.incoming.iter().filter(|(_, incoming)| incoming.unverified.as_deref().is_some_and(is_match));
         waiting.map(|(&connection, _)| connection).collect()
     }
 

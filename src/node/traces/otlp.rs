@@ -48,8 +48,8 @@ impl Encoder {
             r#"{{"resourceSpans":[{{"resource":{resource},"scopeSpans":[{{"scope":{scope},"spans":["#
         );
         body.extend_from_slice(head.as_bytes());
-        for (place, span) in spans.iter().enumerate() {
-            if place > 0 {
+        for (index, span) in spans.iter().enumerate() {
+            if index > 0 {
                 body.push(b',');
             }
             serde_json::to_writer(&mut body, &Written::of(span, self.draw_id(), zero_nanos))
@@ -68,9 +68,9 @@ impl Encoder {
 }
 
 /// Returns the number of spans that a collector rejected, from the body of a successful response.
-pub fn rejected(answer: &[u8]) -> u64 {
-    let answer: Value = serde_json::from_slice(answer).unwrap_or_default();
-    let rejected = &answer["partialSuccess"]["rejectedSpans"];
+pub fn rejected(response: &[u8]) -> u64 {
+    let response: Value = serde_json::from_slice(response).unwrap_or_default();
+    let rejected = &response["partialSuccess"]["rejectedSpans"];
     rejected.as_u64().or_else(|| rejected.as_str()?.parse().ok()).unwrap_or(0)
 }
 

@@ -25,8 +25,8 @@ impl<T> Recent<T> {
     pub(super) fn insert(&mut self, partition: PartitionId, offset: Offset, value: T) {
         let records = self.partitions.entry(partition).or_default();
         let place = first_from(records, offset);
-        match records.get_mut(place).filter(|(there, _)| *there == offset) {
-            Some((_, there)) => *there = value,
+        match records.get_mut(place).filter(|(existing, _)| *existing == offset) {
+            Some((_, existing)) => *existing = value,
             None => {
                 records.insert(place, (offset, value));
                 self.order.push_back(partition);
@@ -59,9 +59,9 @@ impl<T> Recent<T> {
 }
 
 fn first_from<T>(records: &VecDeque<(Offset, T)>, offset: Offset) -> usize {
-    let near = records.iter().rev().take(NEAR_END).position(|(there, _)| *there < offset);
+    let near = records.iter().rev().take(NEAR_END).position(|(existing, _)| *existing < offset);
     near.map_or_else(
-        || records.partition_point(|(there, _)| *there < offset),
+        || records.partition_point(|(existing, _)| *existing < offset),
         |behind| records.len() - behind,
     )
 }

@@ -11,8 +11,8 @@ use super::Errand;
 use crate::host::audit::{Outcome, quoted};
 
 /// Describes what a request to a coordinator or a partition leader changes, apart from a producer's own transactions.
-pub(super) fn describe(catalog: &Catalog, errand: &Errand) -> Option<Description> {
-    match &errand.question {
+pub(super) fn describe(catalog: &Catalog, leader_request: &Errand) -> Option<Description> {
+    match &leader_request.question {
         Question::About(id, Wish::Abort | Wish::AbortOnly(_)) => {
             Some(Description::new(format!("transaction of {} aborted", quoted(id))))
         }
@@ -24,7 +24,7 @@ pub(super) fn describe(catalog: &Catalog, errand: &Errand) -> Option<Description
             "transaction of producer {} {} in {}",
             marker.producer,
             if marker.commits { "committed" } else { "aborted" },
-            catalog.name_of(errand.partition)
+            catalog.name_of(leader_request.partition)
         ))),
         Question::About(_, Wish::Init { .. } | Wish::Enrol { .. } | Wish::End { .. } | Wish::Describe)
         | Question::Append(_)

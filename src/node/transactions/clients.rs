@@ -123,12 +123,16 @@ impl ShardHost {
         &mut self,
         from: &Requester,
         form: Form,
-        questions: Vec<Addressed>,
+        addressed_requests: Vec<Addressed>,
         then: Option<OffsetsToCommit>,
     ) -> Flow {
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
-        let (reply, missing) = (Reply { key: connection.reserve_answer(), form }, questions.len());
-        if questions.iter().flatten().any(|errand| matches!(errand.question, Question::List { .. })) {
+        let (reply, missing) = (Reply { key: connection.reserve_answer(), form }, addressed_requests.len());
+        if addressed_requests
+            .iter()
+            .flatten()
+            .any(|leader_request| matches!(leader_request.question, Question::List { .. }))
+        {
             // A listing is held in memory in full until it is sent, so allow only one per connection.
             connection.wait_for(reply.key);
         }
@@ -146,14 +150,14 @@ impl ShardHost {
         let asking = Asking {
             reply,
             answers: vec![Code::Unavailable.into(); missing],
-            changes: questions.iter().map(change).collect(),
+            changes: addressed_requests.iter().map(change).collect(),
             missing,
             then: then.map(with_change),
         };
         let number = self.requests.insert(Waiting::Transactions(asking));
-        let tasks = questions.into_iter().enumerate().map(|(place, question)| match question {
-            Ok(errand) => Task::Ask(Origin::Client(number, place), errand),
-            Err(answer) => Task::Answer(Origin::Client(number, place), answer),
+        let tasks = addressed_requests.into_iter().enumerate().map(|(position, question)| match question {
+            Ok(leader_request) => Task::Ask(Origin::Client(number, position), leader_request),
+            Err(answer) => Task::Answer(Origin::Client(number, position), answer),
         });
         self.transactions.tasks.extend(tasks);
         Flow::Next
@@ -163,15 +167,15 @@ impl ShardHost {
         &mut self,
         now: Now,
         number: RequestNumber,
-        place: usize,
+        position: usize,
         answer: Answer,
         effects: &mut Effects<Mail>,
     ) {
         let Some(Waiting::Transactions(asking)) = self.requests.get_mut(number) else {
             unreachable!("a question about a transaction was answered twice");
         };
-        self.access.audit.finish(core::mem::take(&mut asking.changes[place]), audit::outcome(&answer));
-        asking.answers[place] = answer;
+        self.access.audit.finish(core::mem::take(&mut asking.changes[position]), audit::outcome(&answer));
+        asking.answers[position] = answer;
         asking.missing -= 1;
         if asking.missing == 0
             && let Some(Waiting::Transactions(Asking { reply, answers, then, .. })) =
@@ -225,12 +229,12 @@ impl ShardState {
         let Some(topic) = self.catalog.by_name(TRANSACTIONS_TOPIC) else {
             return self.may_lack_topics().then(|| Err(Code::Loading.into())).into_iter().collect();
         };
-        let errand = |partition| Errand {
+        let leader_request = |partition| Errand {
             partition,
             reach,
             question: Question::List { only_open },
             batch: Bytes::new(),
         };
-        topic.partition_ids().map(errand).map(Ok).collect()
+        topic.partition_ids().map(leader_request).map(Ok).collect()
     }
 }

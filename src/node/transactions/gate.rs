@@ -114,7 +114,7 @@ impl ShardHost {
                 Origin::Gate((partition, holder)),
             );
             let task = match self.address(Reach::Cluster, &sender.id, wish) {
-                Ok(errand) => Task::Ask(origin, errand),
+                Ok(leader_request) => Task::Ask(origin, leader_request),
                 Err(answer) => Task::Answer(origin, answer),
             };
             self.transactions.tasks.push_back(task);

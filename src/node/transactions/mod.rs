@@ -210,7 +210,7 @@ impl ShardHost {
     fn do_transaction_tasks(&mut self, mut now: Now, effects: &mut Effects<Mail>) {
         while let Some(task) = self.transactions.tasks.pop_front() {
             match task {
-                Task::Ask(origin, errand) => self.route_errand(now, origin, errand, effects),
+                Task::Ask(origin, leader_request) => self.route_errand(now, origin, leader_request, effects),
                 Task::Answer(origin, answer) => self.route_answer(now, origin, answer, effects),
                 Task::TellGroups(origin, partition, marker) => {
                     let number = self.transactions.wait(origin);

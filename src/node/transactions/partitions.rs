@@ -140,6 +140,6 @@ fn refusal(PartError { reason, message, .. }: PartError) -> Answer {
         reason if reason.may_pass() => Code::Unavailable,
         _ => Code::BatchRefused,
     };
-    let has_own_words = !matches!(code, Code::Unavailable | Code::BatchRefused);
-    Answer::Refused(code, message.or_else(|| (!has_own_words).then(|| reason.to_string())))
+    let is_self_explanatory = !matches!(code, Code::Unavailable | Code::BatchRefused);
+    Answer::Refused(code, message.or_else(|| (!is_self_explanatory).then(|| reason.to_string())))
 }

@@ -38,20 +38,20 @@ impl ShardHost {
         &mut self,
         now: Now,
         origin: Origin,
-        errand: Errand,
+        leader_request: Errand,
         effects: &mut Effects<Mail>,
     ) {
         if self.transactions.is_closing {
             return self.transactions.answer(origin, Code::NotLeader);
         }
-        let (partition, owner) = (errand.partition, self.state.owner(errand.partition));
+        let (partition, owner) = (leader_request.partition, self.state.owner(leader_request.partition));
         if owner != self.state.identity.shard {
             let number = self.transactions.wait(origin);
-            return self.transactions.post.push(owner, TransactionPost::Ask(number, errand));
+            return self.transactions.post.push(owner, TransactionPost::Ask(number, leader_request));
         }
         self.adjust_first([partition]);
-        match (self.state.led_elsewhere(partition), errand.reach) {
-            (Ok(None), _) => match errand.question {
+        match (self.state.led_elsewhere(partition), leader_request.reach) {
+            (Ok(None), _) => match leader_request.question {
                 Question::About(id, wish) => {
                     self.ask_transaction_slot(now, origin, partition, (&id, wish), effects);
                 }
@@ -61,18 +61,19 @@ impl ShardHost {
                     self.transactions.answer(origin, listed.map_or_else(Answer::from, Answer::Described));
                 }
                 Question::Mark(marker) => self.write_marker(now, origin, partition, marker),
-                Question::Append(id) => self.append_for(now, origin, partition, &id, &errand.batch),
+                Question::Append(id) => self.append_for(now, origin, partition, &id, &leader_request.batch),
             },
-            (Ok(Some(peer)), Reach::Cluster) => self.send_errand(now, origin, peer, errand),
+            (Ok(Some(peer)), Reach::Cluster) => self.send_errand(now, origin, peer, leader_request),
             _ => self.transactions.answer(origin, Code::NotLeader),
         }
     }
 
-    fn send_errand(&mut self, now: Now, origin: Origin, peer: Peer, errand: Errand) {
+    fn send_errand(&mut self, now: Now, origin: Origin, peer: Peer, leader_request: Errand) {
         let (Some(cluster), Some(links)) = (&mut self.state.cluster, &mut self.state.links) else {
             return self.transactions.answer(origin, Code::NotLeader);
         };
-        let (request, Errand { partition, question, batch, .. }) = (cluster.remote.next_number(), errand);
+        let (request, Errand { partition, question, batch, .. }) =
+            (cluster.remote.next_number(), leader_request);
         if matches!(question, Question::About(_, Wish::AbortOnly(_)))
             && (TRANSACTIONS_VERSION..SAFEGUARDS_VERSION).contains(&links.version(peer.node))
         {
@@ -104,7 +105,9 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         match origin {
-            Origin::Client(number, place) => self.handle_client_answered(now, number, place, answer, effects),
+            Origin::Client(number, position) => {
+                self.handle_client_answered(now, number, position, answer, effects)
+            }
             Origin::Gate(key) => self.open_gate(now, key, &answer, effects),
             Origin::Coordinator(id, delivery) => {
                 if let Some(coordinator) = self.transactions.slots.get(id).and_then(Slot::coordinator) {
@@ -135,10 +138,10 @@ impl ShardHost {
 
     /// Handles an envelope from another shard.
     pub(crate) fn handle_transaction_post(&mut self, from: ShardId, letter: Letter<TransactionPost>) {
-        for line in self.transactions.post.open(from, letter) {
-            match line {
-                TransactionPost::Ask(number, errand) => {
-                    self.transactions.tasks.push_back(Task::Ask(Origin::Shard(from, number), errand));
+        for message in self.transactions.post.open(from, letter) {
+            match message {
+                TransactionPost::Ask(number, leader_request) => {
+                    self.transactions.tasks.push_back(Task::Ask(Origin::Shard(from, number), leader_request));
                 }
                 TransactionPost::Answer(number, answer) => self.transactions.answer_number(number, answer),
             }
@@ -148,16 +151,18 @@ impl ShardHost {
     /// Handles a request from another node. It is not forwarded again, because that node knows the leader better, or soon will.
     pub(crate) fn handle_transaction_asked(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(AskTransaction { request, partition, question }) = frame::decode(frame.body) else { return };
-        let errand = Errand { partition, reach: Reach::Node, question, batch: frame.keep(frame.payload) };
-        self.transactions.tasks.push_back(Task::Ask(Origin::Peer(from, request), errand));
+        let leader_request =
+            Errand { partition, reach: Reach::Node, question, batch: frame.keep(frame.payload) };
+        self.transactions.tasks.push_back(Task::Ask(Origin::Peer(from, request), leader_request));
     }
 
     /// Handles the response of another node.
     pub(crate) fn handle_transaction_answered(&mut self, frame: &PeerFrame<'_>) {
         let Ok(TransactionAnswered { request, answer }) = frame::decode(frame.body) else { return };
-        let is_such = |request: &RemoteRequest| matches!(request, RemoteRequest::Transaction(_));
-        let asked = self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_such));
-        if let Some(RemoteRequest::Transaction(origin)) = asked {
+        let is_transaction = |request: &RemoteRequest| matches!(request, RemoteRequest::Transaction(_));
+        let pending =
+            self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_transaction));
+        if let Some(RemoteRequest::Transaction(origin)) = pending {
             self.transactions.answer(origin, answer);
         }
     }

@@ -21,7 +21,7 @@ const PARTITIONS: u32 = 50;
 /// The segment size. The newest segment is not compacted, and every new coordinator reads it.
 const SEGMENT_BYTES: u64 = 16 << 20;
 /// The minimum interval between log lines that explain why the topic cannot be created.
-const TOLD_EVERY: Duration = Duration::from_secs(60);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The rate-limited warning that the topic cannot be created.
 #[derive(Debug, Default)]
@@ -47,7 +47,7 @@ impl ShardHost {
     pub(super) fn poll_transactions_topic(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         let (topic, slots) = (&mut self.transactions.topic, &mut self.transactions.slots);
         if let Some(problem) = topic.untold.take().filter(|_| topic.silent_until <= now) {
-            topic.silent_until = now + TOLD_EVERY;
+            topic.silent_until = now + WARNING_INTERVAL;
             tracing::warn!(
                 "transactions are unavailable, because {TRANSACTIONS_TOPIC} cannot be created: {problem}"
             );

@@ -238,8 +238,8 @@ fn check_locked(root: &Path, tried: Result<(), fs::TryLockError>) -> Result<(), 
     match tried {
         Ok(()) => Ok(()),
         Err(fs::TryLockError::WouldBlock) => {
-            let said = fs::read_to_string(root.join(LOCK)).unwrap_or_default();
-            let holder = if said.trim().is_empty() { "process unknown" } else { said.trim() };
+            let contents = fs::read_to_string(root.join(LOCK)).unwrap_or_default();
+            let holder = if contents.trim().is_empty() { "process unknown" } else { contents.trim() };
             Err(LockError::Held { holder: holder.to_owned() })
         }
         Err(fs::TryLockError::Error(error)) => {

@@ -58,8 +58,8 @@ pub fn name_disk(directory: &mut dyn Directory, drawn: [u8; 16]) -> Result<[u8; 
 pub(super) fn read_slots(directory: &mut dyn ReadDirectory) -> Result<[[u8; SLOT_BYTES]; 2], DirectoryError> {
     let mut slots = [[0; SLOT_BYTES]; 2];
     if directory.file_bytes(SUPERBLOCK)?.is_some() {
-        for (place, slot) in slots.iter_mut().enumerate() {
-            read_copy(directory, SUPERBLOCK, (place * SLOT_BYTES) as u64, slot)?;
+        for (index, slot) in slots.iter_mut().enumerate() {
+            read_copy(directory, SUPERBLOCK, (index * SLOT_BYTES) as u64, slot)?;
         }
     }
     Ok(slots)

@@ -27,8 +27,8 @@ pub(super) fn read_checkpoint_slots(
 ) -> Result<[Vec<u8>; 2], DirectoryError> {
     let mut slots = [vec![0; CHECKPOINT_SLOT_BYTES], vec![0; CHECKPOINT_SLOT_BYTES]];
     if directory.file_bytes(CHECKPOINT)?.is_some() {
-        for (place, slot) in slots.iter_mut().enumerate() {
-            read_copy(directory, CHECKPOINT, (place * CHECKPOINT_SLOT_BYTES) as u64, slot)?;
+        for (index, slot) in slots.iter_mut().enumerate() {
+            read_copy(directory, CHECKPOINT, (index * CHECKPOINT_SLOT_BYTES) as u64, slot)?;
         }
     }
     Ok(slots)
@@ -41,8 +41,8 @@ pub(super) fn load_checkpoint(directory: &mut dyn Directory) -> Result<Checkpoin
         Ok(checkpoint) => {
             // Files are removed based on this checkpoint, so it must not be lost even if its write never completed.
             save_checkpoint(directory, &checkpoint)?;
-            let place = checkpoint.next_slot();
-            let other = checkpoint::decode(&slots[place], place);
+            let index = checkpoint.next_slot();
+            let other = checkpoint::decode(&slots[index], index);
             if other.is_ok_and(|other| other.oldest_generation == checkpoint.oldest_generation) {
                 return Ok(checkpoint);
             }
@@ -100,8 +100,8 @@ pub(super) fn note_ends(
         let former = known.logs.iter().find(|extent| (extent.generation, extent.log) == (*generation, *log));
         // Include the corruption after the last surviving group, or the next boot would consider the log intact. A log without any group
         // has no known sequence numbers.
-        let rotten = report.rot.iter().map(|rot| rot.last).filter(|_| report.groups > 0);
-        let last = rotten.fold(report.last_sequence, Sequence::max);
+        let corrupt = report.rot.iter().map(|rot| rot.last).filter(|_| report.groups > 0);
+        let last = corrupt.fold(report.last_sequence, Sequence::max);
         // If its last files are missing, the log may continue further. All of it counts if they are back at the next boot.
         let last = if report.is_end_lost { Sequence::ZERO } else { last };
         let last = last.max(former.map_or(Sequence::ZERO, |extent| extent.last));
@@ -151,10 +151,11 @@ fn former_logs(
     logs: &[ReplayedLog],
     serving: Generation,
 ) -> Result<FormerLogs, BootError> {
-    let (sound, rotten): (Vec<&ReplayedLog>, Vec<_>) = logs.iter().partition(|log| log.report.rot.is_empty());
+    let (sound, corrupt): (Vec<&ReplayedLog>, Vec<_>) =
+        logs.iter().partition(|log| log.report.rot.is_empty());
     let is_kept = |extent: &LogExtent| {
         extent.generation < noted.oldest_generation
-            || rotten.iter().any(|log| (log.generation, log.log) == (extent.generation, extent.log))
+            || corrupt.iter().any(|log| (log.generation, log.log) == (extent.generation, extent.log))
     };
     let kept = noted.logs.iter().copied().filter(is_kept).collect();
     let first = Checkpoint { write_number: noted.write_number + 1, oldest_generation: serving, logs: kept };

@@ -303,8 +303,8 @@ fn read_catalog(
     let mut created = CreatedIn::new();
     let batches = segments::read_all(directory, metadata)?;
     // Changes that the cluster's replicas have not committed may be discarded. That is resolved once the replicas communicate.
-    let agreed = metadata.committed_for_certain().unwrap_or(metadata.end());
-    for (base_offset, batch) in batches.iter().filter(|(base_offset, _)| *base_offset < agreed) {
+    let committed = metadata.committed_for_certain().unwrap_or(metadata.end());
+    for (base_offset, batch) in batches.iter().filter(|(base_offset, _)| *base_offset < committed) {
         let epoch = metadata.epochs().at(*base_offset).unwrap_or_default();
         let mut records =
             RecordReader::new(batch, DECOMPRESSED_BYTES_MAX).map_err(BootError::MetadataBatch)?;

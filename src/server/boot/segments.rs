@@ -22,7 +22,7 @@ use super::BootError;
 use super::directory::{Directory, DirectoryError, ReadDirectory};
 
 /// Error numbers for a full disk and an exhausted quota (`ENOSPC`, `EDQUOT`).
-const NO_ROOM: [i32; 2] = [28, 122];
+const NO_SPACE: [i32; 2] = [28, 122];
 /// Error numbers for a shortage of memory or descriptors (`ENOMEM`, `ENFILE`, `EMFILE`).
 const SHORTAGES: [i32; 3] = [12, 23, 24];
 /// Maximum number of batches flushed at a time.
@@ -265,8 +265,8 @@ pub(super) fn relieve(
     for partition in by_size {
         loop {
             // Flush only a replica's committed records: a leader may have it truncate the rest.
-            let agreed = partition.committed_for_certain().unwrap_or(partition.end());
-            let batches = partition.unsettled().take_while(|batch| batch.next_offset <= agreed);
+            let committed = partition.committed_for_certain().unwrap_or(partition.end());
+            let batches = partition.unsettled().take_while(|batch| batch.next_offset <= committed);
             let batches: Vec<TailBatch> = batches.take(RUN_BATCHES_MAX).cloned().collect();
             if held <= tail_bytes_max / 2 || batches.is_empty() {
                 break;
@@ -275,7 +275,7 @@ pub(super) fn relieve(
             let before = partition.tail().charged_bytes();
             match perform(directory, job) {
                 Ok(Settled { extent, .. }) => partition.settled_by_replay(extent),
-                Err(error) if NO_ROOM.contains(&error.errno) => return Ok(true),
+                Err(error) if NO_SPACE.contains(&error.errno) => return Ok(true),
                 // The tail stays in memory, and its shard handles the obstacle later.
                 Err(error) if FileError::Failed(error.errno).is_about_path() => break,
                 Err(error) => return Err(error.into()),

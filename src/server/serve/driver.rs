@@ -18,12 +18,15 @@ impl Choice {
     ///
     /// # Errors
     /// Returns an error if io_uring is required but unavailable, or if neither driver is available.
-    pub(super) fn make(asked: Option<Driver>, shards: u16) -> Result<Self, RingError> {
-        Self::among(asked, || check_io_uring(shards))
+    pub(super) fn make(requested: Option<Driver>, shards: u16) -> Result<Self, RingError> {
+        Self::among(requested, || check_io_uring(shards))
     }
 
-    fn among(asked: Option<Driver>, look: impl FnOnce() -> Result<(), RingError>) -> Result<Self, RingError> {
-        let reason = match asked {
+    fn among(
+        requested: Option<Driver>,
+        look: impl FnOnce() -> Result<(), RingError>,
+    ) -> Result<Self, RingError> {
+        let reason = match requested {
             Some(Driver::Epoll) => Some(
                 "--driver epoll asks for that; --driver auto takes io_uring where it can be had".to_owned(),
             ),
@@ -39,10 +42,10 @@ impl Choice {
     }
 
     /// Logs the choice, as a warning if the slower driver is used without being requested.
-    pub(super) fn tell(&self, asked: Option<Driver>) {
+    pub(super) fn tell(&self, requested: Option<Driver>) {
         match &self.reason {
             None => info!("running on io_uring"),
-            Some(reason) if asked.is_some() => info!("running on epoll instead of io_uring: {reason}"),
+            Some(reason) if requested.is_some() => info!("running on epoll instead of io_uring: {reason}"),
             Some(reason) => warn!("running on epoll instead of io_uring, which is faster: {reason}"),
         }
     }
@@ -72,8 +75,8 @@ mod tests {
         assert_eq!(without, Choice { driver: Driver::Epoll, reason: Some(RingError::Filtered.to_string()) });
         assert_eq!(Choice::among(Some(Driver::Uring), refused), Err(RingError::Filtered));
         assert_eq!(Choice::among(Some(Driver::Uring), || Ok(())).unwrap().driver, Driver::Uring);
-        let asked = Choice::among(Some(Driver::Epoll), || panic!("nobody asks for io_uring")).unwrap();
-        assert!(asked.driver == Driver::Epoll && asked.reason.unwrap().contains("--driver auto"));
+        let requested = Choice::among(Some(Driver::Epoll), || panic!("nobody asks for io_uring")).unwrap();
+        assert!(requested.driver == Driver::Epoll && requested.reason.unwrap().contains("--driver auto"));
     }
 
     #[test]

@@ -14,34 +14,34 @@ use tracing::{info, warn};
 use super::now;
 
 /// How long to keep retrying, since hosts start in any order.
-const ADMITTED_WITHIN: Duration = Duration::from_secs(60);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// Failures that end within this time are not logged.
-const TOLD_AFTER: Duration = Duration::from_secs(1);
+const WARN_AFTER: Duration = Duration::from_secs(1);
 /// The delay between two rounds of requests.
-const ASKED_EVERY: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The timeout for connecting, and for the response.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum size of a response.
 const ANSWER_BYTES_MAX: u32 = 64 << 10;
 
 /// Why a node was not admitted.
 enum Unadmitted {
     /// A retry may succeed.
-    Yet(String),
+    Retriable(String),
     /// An operator has to change something first.
-    Ever(String),
+    Fatal(String),
 }
 
 impl From<io::Error> for Unadmitted {
     fn from(error: io::Error) -> Self {
         match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
-            Some(error) => Self::Ever(format!(
+            Some(error) => Self::Fatal(format!(
                 "TLS fails: {error}; both need certificates of the authority in --tls-node-ca"
             )),
             None if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => {
-                Self::Yet("it does not answer".to_owned())
+                Self::Retriable("it does not answer".to_owned())
             }
-            None => Self::Yet(error.to_string()),
+            None => Self::Retriable(error.to_string()),
         }
     }
 }
@@ -56,7 +56,7 @@ pub(super) fn ask(
     application: &Application,
     tls: Option<&NodeTls>,
 ) -> Result<Admission, String> {
-    let (began, mut told) = (now(), Vec::new());
+    let (began, mut reported) = (now(), Vec::new());
     loop {
         let mut problems = Vec::new();
         for (host, port) in nodes {
@@ -66,22 +66,22 @@ pub(super) fn ask(
                     info!("admitted as node {} by the node at {address}", admission.node);
                     return Ok(admission);
                 }
-                Err(Unadmitted::Ever(words)) => {
-                    return Err(format!("cannot join the cluster at {address}: {words}"));
+                Err(Unadmitted::Fatal(problem)) => {
+                    return Err(format!("cannot join the cluster at {address}: {problem}"));
                 }
-                Err(Unadmitted::Yet(words)) => problems.push(format!("{address}: {words}")),
+                Err(Unadmitted::Retriable(problem)) => problems.push(format!("{address}: {problem}")),
             }
         }
         let waited = now().duration_since(began);
-        if waited >= ADMITTED_WITHIN {
-            let (seconds, problems) = (ADMITTED_WITHIN.as_secs(), problems.join(", "));
+        if waited >= JOIN_TIMEOUT {
+            let (seconds, problems) = (JOIN_TIMEOUT.as_secs(), problems.join(", "));
             return Err(format!("no node has let this one join within {seconds} s: {problems}"));
         }
-        if waited >= TOLD_AFTER && problems != told {
+        if waited >= WARN_AFTER && problems != reported {
             warn!("not in the cluster yet, retrying: {}", problems.join(", "));
-            told = problems;
+            reported = problems;
         }
-        std::thread::park_timeout(ASKED_EVERY);
+        std::thread::park_timeout(RETRY_INTERVAL);
     }
 }
 
@@ -93,16 +93,17 @@ fn ask_one(
 ) -> Result<Admission, Unadmitted> {
     let mut connected = Err(io::Error::other("that name has no address"));
     for found in address.to_socket_addrs()? {
-        connected = connected.or_else(|_| TcpStream::connect_timeout(&found, ANSWERED_WITHIN));
+        connected = connected.or_else(|_| TcpStream::connect_timeout(&found, RESPONSE_TIMEOUT));
     }
     let mut stream = connected?;
     let there = stream.peer_addr()?.ip();
     if rpc.ip().is_loopback() && !there.is_loopback() {
-        let words = format!("its nodes would not reach this one at {rpc}; use --rpc 0.0.0.0:{}", rpc.port());
-        return Err(Unadmitted::Ever(words));
+        let problem =
+            format!("its nodes would not reach this one at {rpc}; use --rpc 0.0.0.0:{}", rpc.port());
+        return Err(Unadmitted::Fatal(problem));
     }
-    stream.set_read_timeout(Some(ANSWERED_WITHIN))?;
-    stream.set_write_timeout(Some(ANSWERED_WITHIN))?;
+    stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
+    stream.set_write_timeout(Some(RESPONSE_TIMEOUT))?;
     match tls {
         Some(tls) => {
             let session =
@@ -115,21 +116,21 @@ fn ask_one(
 
 fn exchange(stream: &mut (impl Read + Write), application: &Application) -> Result<Admission, Unadmitted> {
     let no_node = || {
-        let words = "no node of this release listens there for others; give the address that its ready line has behind rpc=";
-        Unadmitted::Ever(words.to_owned())
+        let problem = "no node of this release listens there for others; give the address that its ready line has behind rpc=";
+        Unadmitted::Fatal(problem.to_owned())
     };
     stream.write_all(&encode(Kind::Apply, application, []).concat())?;
     stream.flush()?;
-    let (mut answer, mut piece) = (Vec::new(), [0; 4_096]);
+    let (mut response, mut chunk) = (Vec::new(), [0; 4_096]);
     loop {
-        let Some((frame, _)) = frame::split(&answer, ANSWER_BYTES_MAX).map_err(|_| no_node())? else {
-            match stream.read(&mut piece)? {
+        let Some((frame, _)) = frame::split(&response, ANSWER_BYTES_MAX).map_err(|_| no_node())? else {
+            match stream.read(&mut chunk)? {
                 0 => {
-                    return Err(Unadmitted::Yet(
+                    return Err(Unadmitted::Retriable(
                         "it hangs up; is that the port of --rpc, and does it need TLS?".to_owned(),
                     ));
                 }
-                bytes => answer.extend_from_slice(&piece[..bytes]),
+                bytes => response.extend_from_slice(&chunk[..bytes]),
             }
             continue;
         };
@@ -138,8 +139,8 @@ fn exchange(stream: &mut (impl Read + Write), application: &Application) -> Resu
             Some(Kind::Refusal) => {
                 let Refusal { reason, message } = frame::decode(frame.body).map_err(|_| no_node())?;
                 Err(match Reason::from_number(reason) {
-                    Some(Reason::NotYet) => Unadmitted::Yet(message),
-                    Some(_) => Unadmitted::Ever(message),
+                    Some(Reason::NotYet) => Unadmitted::Retriable(message),
+                    Some(_) => Unadmitted::Fatal(message),
                     None => no_node(),
                 })
             }

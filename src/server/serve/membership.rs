@@ -74,8 +74,8 @@ fn apply(
     joining::ask(seeds, rpc, &application, tls.and_then(Tls::nodes)).map(Some).map_err(refuse)
 }
 
-fn refuse(words: String) -> ServeError {
-    ServeError::Boot(BootError::Identity(words))
+fn refuse(problem: String) -> ServeError {
+    ServeError::Boot(BootError::Identity(problem))
 }
 
 fn failed(error: DirectoryError) -> ServeError {
@@ -189,8 +189,8 @@ impl Membership {
             boot::store_seeds(directory, &seeds).map_err(failed)?;
         }
         let mut addresses = cluster.map(|cluster| cluster.peers.clone()).unwrap_or_default();
-        let told = admission.iter().flat_map(|admission| admission.members.iter().cloned());
-        addresses.extend(told.map(|(node, host, port)| PeerAddress { node, host, port }));
+        let members = admission.iter().flat_map(|admission| admission.members.iter().cloned());
+        addresses.extend(members.map(|(node, host, port)| PeerAddress { node, host, port }));
         addresses.retain(|address| address.node != node);
         let is_lost = addresses.is_empty() && !others.is_empty() && !knows_the_way;
         if is_lost || cluster.is_none() && catalog.cluster().is_some() {

@@ -450,8 +450,8 @@ impl Node {
         let mut running = self.shards.count();
         let mut deadline = None;
         let mut wall_clock = std::pin::pin!(wall_clock::tell_of_jumps());
-        let mut looking = tokio::time::interval(DISK_LOOKED_AT_EVERY);
-        looking.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut disk_check = tokio::time::interval(DISK_LOOKED_AT_EVERY);
+        disk_check.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut keeping = tokio::time::interval(reserve::KEPT_EVERY);
         keeping.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut renewing = tokio::time::interval(CERTIFICATE_LOOKED_AT_EVERY);
@@ -493,7 +493,7 @@ impl Node {
                 },
                 () = too_late => return Err(ServeError::StopTookTooLong),
                 never = &mut wall_clock => match never {},
-                _ = looking.tick() => {
+                _ = disk_check.tick() => {
                     if let Ok(found) = rustix::fs::statvfs(self.directory.root()) {
                         self.disk.tell(found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize);
                     }
@@ -563,7 +563,7 @@ fn log_file_bytes(log_bytes_max: u64) -> u64 {
 /// Returns random bytes for a new directory, and a seed for this run.
 fn draw_entropy() -> (Entropy, u64) {
     let draw = || uuid::Uuid::new_v4().into_bytes();
-    let number = || u64::from_le_bytes(core::array::from_fn(|place| draw()[place]));
+    let number = || u64::from_le_bytes(core::array::from_fn(|index| draw()[index]));
     let entropy = Entropy { cluster_id: draw(), disk_id: draw(), salt: LogSalt(number()) };
     (entropy, number())
 }

@@ -312,7 +312,7 @@ impl Setup {
         let port = |address: Option<SocketAddr>| address.map_or(0, |address| address.port());
         let tls = self.kafka_tls.as_ref().filter(|_| addresses.kafka_tls.is_some());
         // The settings common to both listeners can be taken from either.
-        let told = self.kafka.as_ref().or(tls).map(|kafka| kafka.settings.clone()).unwrap_or_default();
+        let advertised = self.kafka.as_ref().or(tls).map(|kafka| kafka.settings.clone()).unwrap_or_default();
         let listening = |address: Option<SocketAddr>, mut settings: KafkaSettings| {
             let bound_host = address
                 .map(|address| address.ip())
@@ -322,7 +322,7 @@ impl Setup {
             settings
         };
         let tls = tls.map(|tls| Box::new(listening(addresses.kafka_tls, tls.settings.clone())));
-        let mut settings = listening(addresses.kafka, told);
+        let mut settings = listening(addresses.kafka, advertised);
         settings.tls = tls;
         settings
     }

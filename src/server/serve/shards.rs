@@ -214,9 +214,9 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         let _ = events.send(ShardEvent::Listening);
     };
     let handshakes = encryption.as_ref().map(|config| config.counters.clone());
-    let told = certificate.zip(handshakes);
+    let tls_status = certificate.zip(handshakes);
     let memory = Arc::new(TlsMemory::default());
-    let told = told.map(|(certificate, handshakes)| {
+    let tls_status = tls_status.map(|(certificate, handshakes)| {
         let memory = Arc::clone(&memory);
         EncryptionTold { certificate, handshakes, memory }
     });
@@ -226,7 +226,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         host.set_client_ports(client_ports);
         host.set_seats(seats, connections_max);
         host.set_driver(driver.runs_on());
-        host.set_encryption(told);
+        host.set_encryption(tls_status);
         if let Some(percent) = hot_share {
             host.set_hot_share(percent);
         }

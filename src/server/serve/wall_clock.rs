@@ -81,8 +81,8 @@ pub(super) async fn tell_of_jumps() -> Infallible {
             .is_err_and(|error| error.raw_os_error() == Some(Errno::CANCELED.raw_os_error()))
         {
             let now = Lead::now();
-            if let Some(words) = now.jump_since(before) {
-                warn!("{words}");
+            if let Some(warning) = now.jump_since(before) {
+                warn!("{warning}");
             }
             before = now;
         }
@@ -108,8 +108,8 @@ mod tests {
     fn only_a_jump_by_much_is_worth_a_word() {
         let jump = |seconds: i64| Lead { seconds: 1_000 + seconds }.jump_since(Lead { seconds: 1_000 });
         assert_eq!((jump(0), jump(59), jump(-59)), (None, None, None));
-        assert!(jump(7_200).is_some_and(|words| words.contains("forward by 7200 s")));
-        assert!(jump(-60).is_some_and(|words| words.contains("back by 60 s")));
+        assert!(jump(7_200).is_some_and(|warning| warning.contains("forward by 7200 s")));
+        assert!(jump(-60).is_some_and(|warning| warning.contains("back by 60 s")));
     }
 
     #[test]

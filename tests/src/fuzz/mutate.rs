@@ -60,7 +60,7 @@ pub(crate) struct Entry {
 
 impl Entry {
     pub(crate) fn new(bytes: Vec<u8>) -> Self {
-        let dense = (0..bytes.len()).filter(|&place| bytes[place] != 0).collect();
+        let dense = (0..bytes.len()).filter(|&position| bytes[position] != 0).collect();
         Self { bytes, dense }
     }
 }
@@ -82,18 +82,18 @@ fn change(bytes: &mut Vec<u8>, entry: &Entry, corpus: &[Entry], dice: &mut Dice)
         insert_noise(bytes, dice);
         return;
     }
-    let place = pick_place(bytes, entry, dice);
+    let position = pick_place(bytes, entry, dice);
     match kind {
-        1 | 2 => bytes[place] ^= 1 << dice.below(8),
-        3 => bytes[place] = *dice.pick(INTERESTING) as u8,
-        4 | 5 => overwrite_integer(bytes, place, dice),
-        6 => bytes.truncate(place),
-        7 => splice(bytes, place, dice.pick(corpus), dice),
+        1 | 2 => bytes[position] ^= 1 << dice.below(8),
+        3 => bytes[position] = *dice.pick(INTERESTING) as u8,
+        4 | 5 => overwrite_integer(bytes, position, dice),
+        6 => bytes.truncate(position),
+        7 => splice(bytes, position, dice.pick(corpus), dice),
         8 => {
-            let range = place..place + dice.length((bytes.len() - place).min(RANGE_BYTES_MAX));
+            let range = position..position + dice.length((bytes.len() - position).min(RANGE_BYTES_MAX));
             bytes.drain(range);
         }
-        _ => repeat_range(bytes, place, dice),
+        _ => repeat_range(bytes, position, dice),
     }
 }
 
@@ -102,24 +102,24 @@ fn pick_place(bytes: &[u8], entry: &Entry, dice: &mut Dice) -> usize {
     if entry.dense.is_empty() || dice.once_in(4) {
         return dice.below(bytes.len());
     }
-    let place = *dice.pick(&entry.dense) + if dice.once_in(4) { dice.below(8) } else { 0 };
-    place.min(bytes.len() - 1)
+    let position = *dice.pick(&entry.dense) + if dice.once_in(4) { dice.below(8) } else { 0 };
+    position.min(bytes.len() - 1)
 }
 
 fn insert_noise(bytes: &mut Vec<u8>, dice: &mut Dice) {
-    let place = dice.below(bytes.len() + 1);
+    let position = dice.below(bytes.len() + 1);
     let length = dice.length(64);
     let filler = dice.once_in(2).then(|| dice.number() as u8);
     let noise: Vec<u8> = (0..length).map(|_| filler.unwrap_or_else(|| dice.number() as u8)).collect();
-    bytes.splice(place..place, noise);
+    bytes.splice(position..position, noise);
 }
 
 /// A field becomes an interesting number, the number of bytes there are, or a little more or less than it was.
-fn overwrite_integer(bytes: &mut [u8], place: usize, dice: &mut Dice) {
+fn overwrite_integer(bytes: &mut [u8], position: usize, dice: &mut Dice) {
     let width = *dice.pick(&[1, 2, 4, 8]);
     let is_big_endian = dice.once_in(2);
     let length = bytes.len() as u64;
-    let Some(field) = bytes.get_mut(place..place + width) else { return };
+    let Some(field) = bytes.get_mut(position..position + width) else { return };
     let near = |number: u64, dice: &mut Dice| number.wrapping_add(dice.number() % 33).wrapping_sub(16);
     let number = match dice.below(4) {
         0 => near(length, dice),
@@ -139,19 +139,19 @@ fn read_integer(field: &[u8], is_big_endian: bool) -> u64 {
 }
 
 /// Goes on as another entry does.
-fn splice(bytes: &mut Vec<u8>, place: usize, other: &Entry, dice: &mut Dice) {
+fn splice(bytes: &mut Vec<u8>, position: usize, other: &Entry, dice: &mut Dice) {
     let from = match dice.once_in(2) {
-        true => place.min(other.bytes.len()),
+        true => position.min(other.bytes.len()),
         false => dice.below(other.bytes.len() + 1),
     };
-    bytes.truncate(place);
+    bytes.truncate(position);
     bytes.extend_from_slice(&other.bytes[from..]);
 }
 
 /// A range stands there twice, or over something else.
-fn repeat_range(bytes: &mut Vec<u8>, place: usize, dice: &mut Dice) {
-    let length = dice.length((bytes.len() - place).min(RANGE_BYTES_MAX));
-    let range = bytes[place..place + length].to_vec();
+fn repeat_range(bytes: &mut Vec<u8>, position: usize, dice: &mut Dice) {
+    let length = dice.length((bytes.len() - position).min(RANGE_BYTES_MAX));
+    let range = bytes[position..position + length].to_vec();
     let to = dice.below(bytes.len() + 1);
     let overwritten = if dice.once_in(2) { length.min(bytes.len() - to) } else { 0 };
     bytes.splice(to..to + overwritten, range);

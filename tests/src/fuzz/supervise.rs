@@ -82,13 +82,13 @@ pub fn run(
 
 /// Waits for the process; how it ended, unless all was well.
 fn watch(child: &mut Child, progress: &File) -> io::Result<Option<(Ending, String)>> {
-    let said = child.stderr.take().map(listen).expect("standard error was piped");
+    let output = child.stderr.take().map(listen).expect("standard error was piped");
     let (mut seen, mut looks) = (Progress::default(), 0);
     loop {
-        match said.recv_timeout(LOOK_EVERY) {
-            Ok(said) => {
+        match output.recv_timeout(LOOK_EVERY) {
+            Ok(output) => {
                 let status = child.wait()?;
-                return Ok(ending(status).map(|ending| (ending, format!("{status}\n{}", said.trim_end()))));
+                return Ok(ending(status).map(|ending| (ending, format!("{status}\n{}", output.trim_end()))));
             }
             Err(mpsc::RecvTimeoutError::Disconnected) => {
                 unreachable!("the listener speaks before it ends")
@@ -122,11 +122,11 @@ fn ending(status: ExitStatus) -> Option<Ending> {
 fn listen(mut stderr: ChildStderr) -> mpsc::Receiver<String> {
     let (sender, receiver) = mpsc::channel();
     thread::spawn(move || {
-        let mut said = Vec::new();
-        let failed = stderr.read_to_end(&mut said).err();
-        let unheard = failed.map(|error| format!(" (and more that could not be read: {error})"));
+        let mut output = Vec::new();
+        let failed = stderr.read_to_end(&mut output).err();
+        let read_error = failed.map(|error| format!(" (and more that could not be read: {error})"));
         // Nobody listens any more to a process that was killed.
-        let _ = sender.send(String::from_utf8_lossy(&said).into_owned() + &unheard.unwrap_or_default());
+        let _ = sender.send(String::from_utf8_lossy(&output).into_owned() + &read_error.unwrap_or_default());
     });
     receiver
 }

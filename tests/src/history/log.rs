@@ -22,21 +22,21 @@ const fn place_of(offset: i64) -> (i64, usize) {
 
 impl Log {
     pub(super) fn get(&self, offset: i64) -> Option<Value> {
-        let (page, place) = place_of(offset);
-        self.pages.get(&page).map(|page| page[place]).filter(|value| *value != NOTHING).map(Value)
+        let (page, slot) = place_of(offset);
+        self.pages.get(&page).map(|page| page[slot]).filter(|value| *value != NOTHING).map(Value)
     }
 
     pub(super) fn insert(&mut self, offset: i64, Value(value): Value) {
-        let (page, place) = place_of(offset);
-        self.pages.entry(page).or_insert_with(|| Box::new([NOTHING; PAGE]))[place] = value;
+        let (page, slot) = place_of(offset);
+        self.pages.entry(page).or_insert_with(|| Box::new([NOTHING; PAGE]))[slot] = value;
     }
 
     /// Forgets those from `end` on.
     pub(super) fn truncate(&mut self, end: i64) {
-        let (page, place) = place_of(end);
+        let (page, slot) = place_of(end);
         self.pages.split_off(&(page + 1));
         if let Some(page) = self.pages.get_mut(&page) {
-            page[place..].fill(NOTHING);
+            page[slot..].fill(NOTHING);
         }
     }
 

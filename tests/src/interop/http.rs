@@ -66,7 +66,7 @@ fn try_all(packages: &Path) -> Result<String, InteropError> {
 
 /// A topic with records and a group that reads it.
 fn prepare(http: &Http) -> Result<(), InteropError> {
-    let wishes = [
+    let requests = [
         ("/v1/topics", json!({ "name": "orders", "partitions": 3 })),
         ("/v1/topics", json!({ "name": "growing" })),
         ("/v1/topics", json!({ "name": "unwanted" })),
@@ -77,7 +77,7 @@ fn prepare(http: &Http) -> Result<(), InteropError> {
         ("/v1/groups/billing/seek", json!({ "to": "start", "topic": "orders" })),
         ("/v1/groups/unwanted/seek", json!({ "to": "start", "topic": "orders" })),
     ];
-    for (path, wish) in wishes {
+    for (path, wish) in requests {
         let answer = http.post(path, &wish);
         if !(200..300).contains(&answer.status) {
             return Err(InteropError::Wrong(format!("http: {path} is answered with {answer:?}")));

@@ -132,7 +132,7 @@ impl<'a> Members<'a> {
 
     /// Has all listen for a moment, at the same time: a member that nobody listens for takes no part.
     fn listen(&mut self) -> Result<(), InteropError> {
-        let answers: Vec<Result<Value, InteropError>> = thread::scope(|scope| {
+        let responses: Vec<Result<Value, InteropError>> = thread::scope(|scope| {
             let asked: Vec<_> = self
                 .members
                 .iter_mut()
@@ -140,7 +140,7 @@ impl<'a> Members<'a> {
                 .collect();
             asked.into_iter().map(|asked| asked.join().expect("asking does not panic")).collect()
         });
-        for (member, answer) in self.members.iter_mut().zip(answers) {
+        for (member, answer) in self.members.iter_mut().zip(responses) {
             let answer = answer?;
             for value in read(&answer)?.into_iter().filter_map(|record| record.value) {
                 *self.read.entry(value).or_default() += 1;

@@ -89,8 +89,8 @@ pub(super) fn numbered(numbers: Range<usize>, partitions: usize) -> Vec<Record> 
 }
 
 /// The records of an answer.
-pub(super) fn read(answer: &Value) -> Result<Vec<Record>, InteropError> {
-    serde_json::from_value(answer["records"].clone())
+pub(super) fn read(response: &Value) -> Result<Vec<Record>, InteropError> {
+    serde_json::from_value(response["records"].clone())
         .map_err(|error| InteropError::Wrong(format!("an answer without records: {error}")))
 }
 

@@ -54,8 +54,8 @@ pub(super) struct Step<'a> {
 /// Has the tools do the same with a Ringmain and a Kafka of its own, and compares what they print.
 pub fn run(programs: &Programs) -> Findings {
     let mut findings = Findings::default();
-    let told = compare(programs, &mut findings);
-    findings.note(told);
+    let actual = compare(programs, &mut findings);
+    findings.note(actual);
     findings
 }
 
@@ -65,15 +65,15 @@ fn compare(programs: &Programs, findings: &mut Findings) -> Result<String, Inter
     }
     let kafka = Kafka::start(&programs.packages, |_| String::new())?;
     let ours = Subject::start()?;
-    let (told, expected) = thread::scope(|scope| {
+    let (actual, expected) = thread::scope(|scope| {
         let theirs = scope.spawn(|| run_script(programs, kafka.address()));
         (run_script(programs, ours.address()), theirs.join().expect("running tools does not panic"))
     });
-    let (told, expected) = (told?, expected?);
+    let (actual, expected) = (actual?, expected?);
     ours.stop()?;
     let mut same = 0;
-    for ((step, told), expected) in steps().zip(told).zip(expected) {
-        match difference(&told, &expected) {
+    for ((step, actual), expected) in steps().zip(actual).zip(expected) {
+        match difference(&actual, &expected) {
             None => same += 1,
             Some(difference) => findings.complaints.push(format!("tools: {}\n{difference}", step.line)),
         }
@@ -123,23 +123,23 @@ impl<'a> Step<'a> {
         let mut arguments = vec!["--bootstrap-server", &broker];
         arguments.extend(words.map(|word| if word == "FILE" { &*file } else { word }));
         let input: String = input.split_whitespace().map(|line| format!("{line}\n")).collect();
-        let answer =
+        let response =
             program.ask(&json!({"do": "tool", "class": class, "arguments": arguments, "input": input}))?;
-        Ok(self.lines(&answer, &broker))
+        Ok(self.lines(&response, &broker))
     }
 
-    fn lines(self, answer: &Value, broker: &str) -> Vec<String> {
-        let text = |field: &str| answer[field].as_str().unwrap_or_default().replace(broker, "BROKER");
+    fn lines(self, response: &Value, broker: &str) -> Vec<String> {
+        let text = |field: &str| response[field].as_str().unwrap_or_default().replace(broker, "BROKER");
         let output = text("output");
         let errors = text("errors");
         // Where in a tool an error came up is no matter.
         let errors = errors.lines().filter(|line| !line.starts_with("\tat "));
-        let told = output.lines().chain(errors).map(|line| self.without_names(line));
-        let mut lines: Vec<String> = told.collect();
+        let actual = output.lines().chain(errors).map(|line| self.without_names(line));
+        let mut lines: Vec<String> = actual.collect();
         if !self.has_order {
             lines.sort_unstable();
         }
-        lines.push(format!("exit {}", answer["exit"]));
+        lines.push(format!("exit {}", response["exit"]));
         lines
     }
 
@@ -185,15 +185,15 @@ fn without_uuids(line: &str) -> String {
 }
 
 /// The first lines that only one of the two has.
-pub(super) fn difference(told: &[String], expected: &[String]) -> Option<String> {
-    if told == expected {
+pub(super) fn difference(actual: &[String], expected: &[String]) -> Option<String> {
+    if actual == expected {
         return None;
     }
     let only = |these: &[String], those: &[String], whose: &str| -> Vec<String> {
         let missing = these.iter().filter(|line| !those.contains(line));
         missing.take(LINES_TOLD).map(|line| format!("  {whose}: {line}")).collect()
     };
-    let lines = [only(expected, told, "Kafka"), only(told, expected, "Ringmain")].concat();
+    let lines = [only(expected, actual, "Kafka"), only(actual, expected, "Ringmain")].concat();
     Some(if lines.is_empty() { "  in another order".to_owned() } else { lines.join("\n") })
 }
 

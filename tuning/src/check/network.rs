@@ -62,15 +62,15 @@ pub(super) const RESERVED_PORTS: Check = Check {
 fn reserved_ports(capture: &Capture) -> Seen {
     const GIVEN_OUT: &str = "/proc/sys/net/ipv4/ip_local_port_range";
     const RESERVED: &str = "/proc/sys/net/ipv4/ip_local_reserved_ports";
-    let (Some(given_out), Some(text)) = (capture.text(GIVEN_OUT), capture.text(RESERVED)) else {
+    let (Some(ephemeral), Some(text)) = (capture.text(GIVEN_OUT), capture.text(RESERVED)) else {
         return Seen::unknown("", "net.ipv4.ip_local_reserved_ports cannot be read");
     };
-    let mut bounds = given_out.split_whitespace().filter_map(|port| port.parse::<u32>().ok());
-    let given_out = bounds.next().unwrap_or(0)..=bounds.next().unwrap_or(u32::from(u16::MAX));
+    let mut bounds = ephemeral.split_whitespace().filter_map(|port| port.parse::<u32>().ok());
+    let ephemeral = bounds.next().unwrap_or(0)..=bounds.next().unwrap_or(u32::from(u16::MAX));
     let mut reserved: BTreeSet<u32> = numbers(text).into_iter().collect();
     let ports = numbers(NODE_PORTS).into_iter();
     let missing: Vec<u32> =
-        ports.filter(|port| given_out.contains(port) && !reserved.contains(port)).collect();
+        ports.filter(|port| ephemeral.contains(port) && !reserved.contains(port)).collect();
     let current = if text.is_empty() { "none" } else { text };
     if missing.is_empty() {
         return Seen::fine("", current);

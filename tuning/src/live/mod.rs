@@ -212,10 +212,10 @@ fn try_direct_io(directory: &Path) -> (String, u32) {
     };
     let found = rustix::fs::statx(&file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN);
     let Ok(found) = found else { return ("ok".to_owned(), 0) };
-    let says = StatxFlags::from_bits_retain(found.stx_mask).contains(StatxFlags::DIOALIGN);
+    let is_reported = StatxFlags::from_bits_retain(found.stx_mask).contains(StatxFlags::DIOALIGN);
     match found.stx_dio_offset_align {
         // The open succeeded, but IO would still go through the page cache.
-        0 if says => ("EOPNOTSUPP".to_owned(), 0),
+        0 if is_reported => ("EOPNOTSUPP".to_owned(), 0),
         bytes => ("ok".to_owned(), bytes),
     }
 }

@@ -159,8 +159,8 @@ impl core::error::Error for CheckpointError {}
 pub fn choose(slot_a: &[u8], slot_b: &[u8]) -> Result<Checkpoint, CheckpointError> {
     use CheckpointError::{Damaged, Empty, Malformed, NewerFormat, WrongMagic};
     match (decode(slot_a, 0), decode(slot_b, 1)) {
-        (Err(grave @ (NewerFormat { .. } | Malformed)), _)
-        | (_, Err(grave @ (NewerFormat { .. } | Malformed))) => Err(grave),
+        (Err(fatal @ (NewerFormat { .. } | Malformed)), _)
+        | (_, Err(fatal @ (NewerFormat { .. } | Malformed))) => Err(fatal),
         (Ok(a), Ok(b)) => Ok(if a.write_number > b.write_number { a } else { b }),
         (Ok(only), Err(_)) | (Err(_), Ok(only)) => Ok(only),
         (Err(Empty), Err(other)) | (Err(other), Err(Empty)) => Err(other),

@@ -146,10 +146,10 @@ impl LogFiles {
     }
 
     pub(super) fn handle_ready(&mut self, number: u32, bytes: u64) {
-        let asked = self.preparing.take().expect("a file became ready that nobody asked for");
-        assert_eq!(asked.number, number, "another file became ready than was asked for");
+        let requested = self.preparing.take().expect("a file became ready that nobody asked for");
+        assert_eq!(requested.number, number, "another file became ready than was asked for");
         assert!(
-            is_whole_blocks(bytes) && (number == 0 || bytes >= asked.bytes),
+            is_whole_blocks(bytes) && (number == 0 || bytes >= requested.bytes),
             "file {number} is smaller than was asked for"
         );
         let file = PrepareFile { number, bytes };
@@ -187,11 +187,11 @@ impl LogFiles {
     /// Makes the next group go into the next file. Returns false if that is not ready, or the current file is empty or full.
     pub(super) fn leave(&mut self) -> bool {
         // Replay looks for the next group in the next file, and no further.
-        let can = self.ahead.is_some() && self.position > 0 && self.room() > 0;
-        if can {
+        let can_leave = self.ahead.is_some() && self.position > 0 && self.room() > 0;
+        if can_leave {
             self.position += self.room();
         }
-        can
+        can_leave
     }
 
     /// Returns the bytes left in the current file.

@@ -153,12 +153,14 @@ impl Gather {
                 return;
             }
             let large_bytes = LARGE_CHUNK_PARTS * self.chunk_bytes;
-            let (chunk, place) = match self.touched_bytes.checked_sub(self.chunk_left) {
+            let (chunk, position) = match self.touched_bytes.checked_sub(self.chunk_left) {
                 None => (&mut self.chunk, self.touched_bytes),
-                Some(place) => (self.next_chunk.get_or_insert_with(|| aligned_room(large_bytes)), place),
+                Some(position) => {
+                    (self.next_chunk.get_or_insert_with(|| aligned_room(large_bytes)), position)
+                }
             };
-            if let Some(place) = place.checked_sub(chunk.len()) {
-                core::hint::black_box(chunk.spare_capacity_mut()[place].write(0));
+            if let Some(position) = position.checked_sub(chunk.len()) {
+                core::hint::black_box(chunk.spare_capacity_mut()[position].write(0));
             }
             self.touched_bytes += BLOCK_BYTES;
         }

@@ -126,8 +126,8 @@ impl Window {
                 other.group.sequence
             );
         }
-        let rests_on_sync = !self.unsynced.is_empty() || self.groups.iter().any(|group| !group.durable);
-        let durable = durability == GroupDurability::Synced && !rests_on_sync;
+        let depends_on_sync = !self.unsynced.is_empty() || self.groups.iter().any(|group| !group.durable);
+        let durable = durability == GroupDurability::Synced && !depends_on_sync;
         let group = Unsynced { sequence, file, durability, started_ns };
         self.groups.push_back(InFlight { group, position, length, durable, written: false });
         durable

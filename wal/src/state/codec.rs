@@ -27,13 +27,16 @@ const FLAG_FORGETFUL: u32 = 4;
 
 pub(super) fn encode(state: &PartitionState) -> Vec<u8> {
     let mut out = Vec::new();
-    let shared =
-        || (0_u32..).zip(&state.segments).filter_map(|(place, segment)| Some((place, segment.shared?)));
+    let shared = || {
+        (0_u32..)
+            .zip(&state.segments)
+            .filter_map(|(segment_index, segment)| Some((segment_index, segment.shared?)))
+    };
     if shared().next().is_some() {
         out.extend_from_slice(&FORMAT_VERSION_SHARED.to_le_bytes());
         put_count(&mut out, shared().count());
-        for (place, file) in shared() {
-            out.extend_from_slice(&place.to_le_bytes());
+        for (segment_index, file) in shared() {
+            out.extend_from_slice(&segment_index.to_le_bytes());
             out.extend_from_slice(&file.id.to_le_bytes());
             out.extend_from_slice(&file.bytes.to_le_bytes());
         }
@@ -120,8 +123,8 @@ pub(super) fn decode(bytes: &[u8]) -> Result<PartitionState, StateDamage> {
         return Err(StateDamage::Order);
     }
     let mut state = decode_unshared(reader.rest())?;
-    for (place, file) in shared {
-        state.segments.get_mut(place).ok_or(StateDamage::Order)?.shared = Some(file);
+    for (segment_index, file) in shared {
+        state.segments.get_mut(segment_index).ok_or(StateDamage::Order)?.shared = Some(file);
     }
     Ok(state)
 }

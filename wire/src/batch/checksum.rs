@@ -4,8 +4,8 @@
 /// `crc32_combine`).
 pub(super) fn join(first: u32, second: u32, second_bytes: usize) -> u32 {
     let mut shifted = first;
-    for (place, power) in POWERS.iter().enumerate() {
-        if second_bytes >> place & 1 == 1 {
+    for (bit, power) in POWERS.iter().enumerate() {
+        if second_bytes >> bit & 1 == 1 {
             shifted = multiply(*power, shifted);
         }
     }

@@ -220,9 +220,9 @@ fn too_short(bytes: &[u8]) -> BatchError {
 }
 
 #[inline(always)]
-fn field<const WIDTH: usize>(fixed: &[u8; HEADER_BYTES], place: Range<usize>) -> [u8; WIDTH] {
+fn field<const WIDTH: usize>(fixed: &[u8; HEADER_BYTES], range: Range<usize>) -> [u8; WIDTH] {
     let mut bytes = [0; WIDTH];
-    bytes.copy_from_slice(&fixed[place]);
+    bytes.copy_from_slice(&fixed[range]);
     bytes
 }
 

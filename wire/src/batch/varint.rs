@@ -54,13 +54,13 @@ fn read_unsigned<const BYTES_MAX: usize>(input: &mut &[u8], last_byte_max: u8) -
         return Ok(u64::from(first));
     }
     let mut value = 0_u64;
-    for (place, &byte) in input.iter().take(BYTES_MAX).enumerate() {
-        if place + 1 == BYTES_MAX && byte > last_byte_max {
+    for (position, &byte) in input.iter().take(BYTES_MAX).enumerate() {
+        if position + 1 == BYTES_MAX && byte > last_byte_max {
             return Err(BatchError::Varint { bytes_max: BYTES_MAX });
         }
-        value |= u64::from(byte & 0x7f) << (7 * place);
+        value |= u64::from(byte & 0x7f) << (7 * position);
         if byte < 0x80 {
-            *input = &input[place + 1..];
+            *input = &input[position + 1..];
             return Ok(value);
         }
     }

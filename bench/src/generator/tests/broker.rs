@@ -49,13 +49,13 @@ pub(super) struct Stored {
     pub(super) gone: bool,
 }
 
-pub(super) fn start_broker(honesty: Honesty) -> (SocketAddr, Arc<Mutex<Stored>>) {
-    start_broker_behind(honesty, None)
+pub(super) fn start_broker(behavior: Honesty) -> (SocketAddr, Arc<Mutex<Stored>>) {
+    start_broker_behind(behavior, None)
 }
 
 /// Starts the broker, with TLS if a configuration is given.
 pub(super) fn start_broker_behind(
-    honesty: Honesty,
+    behavior: Honesty,
     tls: Option<Arc<ServerConfig>>,
 ) -> (SocketAddr, Arc<Mutex<Stored>>) {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
@@ -69,11 +69,11 @@ pub(super) fn start_broker_behind(
             let (stored, arrived) = (Arc::clone(&shared), Arc::clone(&arrived));
             let tls = tls.clone();
             std::thread::spawn(move || match tls {
-                None => serve(socket, &stored, &arrived, honesty, address.port()),
+                None => serve(socket, &stored, &arrived, behavior, address.port()),
                 Some(config) => {
                     let session = ServerConnection::new(config).unwrap();
                     let socket = StreamOwned::new(session, socket);
-                    serve(socket, &stored, &arrived, honesty, address.port());
+                    serve(socket, &stored, &arrived, behavior, address.port());
                 }
             });
         }
@@ -85,7 +85,7 @@ fn serve(
     mut socket: impl Read + Write,
     stored: &Mutex<Stored>,
     arrived: &Condvar,
-    honesty: Honesty,
+    behavior: Honesty,
     port: u16,
 ) {
     let mut received = Vec::new();
@@ -101,8 +101,8 @@ fn serve(
             if stored.gone {
                 return;
             }
-            let answer = answer(&request, &mut stored, honesty, port);
-            stored.gone = honesty == Honesty::Dies && stored.produced == 5;
+            let answer = answer(&request, &mut stored, behavior, port);
+            stored.gone = behavior == Honesty::Dies && stored.produced == 5;
             drop(stored);
             if request.header.api == Api::Produce.number() {
                 arrived.notify_all();
@@ -115,7 +115,7 @@ fn serve(
     }
 }
 
-fn answer(request: &Frame<'_>, stored: &mut Stored, honesty: Honesty, port: u16) -> Vec<u8> {
+fn answer(request: &Frame<'_>, stored: &mut Stored, behavior: Honesty, port: u16) -> Vec<u8> {
     fn reply<T: Body>(request: &Frame<'_>, body: &T, payload: &[u8]) -> Vec<u8> {
         let length = u32::try_from(payload.len()).unwrap();
         let head = frame::encode(request.header.api, true, 0, request.header.correlation, body, length);
@@ -135,7 +135,7 @@ fn answer(request: &Frame<'_>, stored: &mut Stored, honesty: Honesty, port: u16)
             let create: CreateTopicRequest = frame::decode(request.body).unwrap();
             assert_eq!(create.partitions as usize, PARTITIONS);
             stored.topic = Some(create.name);
-            if let Honesty::CreatesNone(code) = honesty {
+            if let Honesty::CreatesNone(code) = behavior {
                 let (api, correlation) = (request.header.api, request.header.correlation);
                 return frame::encode_error(api, correlation, code, "not here").to_vec();
             }
@@ -155,7 +155,7 @@ fn answer(request: &Frame<'_>, stored: &mut Stored, honesty: Honesty, port: u16)
         Api::Produce => {
             let asked: ProduceRequest = frame::decode(request.body).unwrap();
             assert_eq!((asked.acks, asked.parts.len(), asked.parts[0].topic), (-1, 1, TOPIC));
-            reply(request, &append(stored, asked.parts[0].partition, request.payload, honesty), &[])
+            reply(request, &append(stored, asked.parts[0].partition, request.payload, behavior), &[])
         }
         Api::Fetch => {
             let asked: FetchRequest = frame::decode(request.body).unwrap();
@@ -191,12 +191,17 @@ fn answer(request: &Frame<'_>, stored: &mut Stored, honesty: Honesty, port: u16)
     }
 }
 
-fn append(stored: &mut Stored, partition: PartitionIndex, bytes: &[u8], honesty: Honesty) -> ProduceResponse {
+fn append(
+    stored: &mut Stored,
+    partition: PartitionIndex,
+    bytes: &[u8],
+    behavior: Honesty,
+) -> ProduceResponse {
     let partition = partition.get() as usize;
     batch::check(bytes).unwrap();
     stored.produced += 1;
     let mut part = ProducedPart { base_offset: Offset(stored.next[partition]), ..ProducedPart::default() };
-    if honesty == Honesty::Refuses && stored.produced.is_multiple_of(3) {
+    if behavior == Honesty::Refuses && stored.produced.is_multiple_of(3) {
         part.error = ErrorCode::OverBudget.number();
         return ProduceResponse { parts: vec![part] };
     }
@@ -206,7 +211,7 @@ fn append(stored: &mut Stored, partition: PartitionIndex, bytes: &[u8], honesty:
         stored.next[partition] += i64::from(BatchHeader::parse(&bytes).unwrap().records);
         stored.partitions[partition].push(bytes);
     };
-    match (honesty, stored.produced == 5) {
+    match (behavior, stored.produced == 5) {
         (Honesty::Forgets, true) => {}
         (Honesty::Repeats, true) => (0..2).for_each(|_| store(bytes)),
         (Honesty::Swaps, true) => stored.held_back[partition] = Some(bytes.to_vec()),

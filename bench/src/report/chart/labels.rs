@@ -8,18 +8,18 @@ pub(super) fn spread(wanted: &[f64], gap: f64, low: f64, high: f64) -> Vec<f64> 
     let mut blocks: Vec<(f64, usize)> = Vec::new();
     for (rank, &label) in order.iter().enumerate() {
         let mut block = (wanted[label] - gap * rank as f64, 1);
-        while let Some(&(place, count)) = blocks.last().filter(|(place, _)| *place > block.0) {
+        while let Some(&(position, count)) = blocks.last().filter(|(position, _)| *position > block.0) {
             let both = count + block.1;
-            block = ((place * count as f64 + block.0 * block.1 as f64) / both as f64, both);
+            block = ((position * count as f64 + block.0 * block.1 as f64) / both as f64, both);
             blocks.pop();
         }
         blocks.push(block);
     }
     let mut placed = vec![0.0; wanted.len()];
-    let places = blocks.into_iter().flat_map(|(place, count)| std::iter::repeat_n(place, count));
-    let room = gap * wanted.len().saturating_sub(1) as f64;
-    for ((rank, label), place) in order.into_iter().enumerate().zip(places) {
-        placed[label] = place.min(high - room).max(low) + gap * rank as f64;
+    let positions = blocks.into_iter().flat_map(|(position, count)| std::iter::repeat_n(position, count));
+    let span = gap * wanted.len().saturating_sub(1) as f64;
+    for ((rank, label), position) in order.into_iter().enumerate().zip(positions) {
+        placed[label] = position.min(high - span).max(low) + gap * rank as f64;
     }
     placed
 }

@@ -63,8 +63,8 @@ impl KafkaConsumer {
 
     /// Returns a partition's index in `positions`. Tries `expected` first, because brokers respond in request order.
     fn place_of(&self, topic: &str, index: i32, expected: usize) -> Option<usize> {
-        let is_there = |&place: &usize| {
-            self.positions.get(place).is_some_and(|(partition, _)| {
+        let is_there = |&slot: &usize| {
+            self.positions.get(slot).is_some_and(|(partition, _)| {
                 i64::from(partition.index) == i64::from(index)
                     && self.topics[partition.topic as usize] == topic
             })
@@ -95,10 +95,10 @@ impl KafkaConsumer {
             let name = error_code::name(code);
             return Err(ProtocolError::new(format!("{name} for partition {index} of topic {topic}")));
         }
-        let place = self.place_of(topic, index, expected).ok_or_else(|| {
+        let slot = self.place_of(topic, index, expected).ok_or_else(|| {
             ProtocolError::new(format!("partition {index} of topic {topic} was not asked for"))
         })?;
-        let (partition, position) = &mut self.positions[place];
+        let (partition, position) = &mut self.positions[slot];
         *position = take_batches(records, *position, |value| take(*partition, value))?;
         Ok(())
     }
@@ -122,11 +122,11 @@ impl Consumer for KafkaConsumer {
             return Err(ProtocolError::new(format!("{} for a fetch", error_code::name(code))));
         }
         let _session = fields.i32()?;
-        let mut places = 0..;
+        let mut slots = 0..;
         for _topic in 0..fields.elements()? {
             let topic = fields.string()?;
-            for (_partition, place) in (0..fields.elements()?).zip(&mut places) {
-                self.take_partition(topic, place, &mut fields, take)?;
+            for (_partition, slot) in (0..fields.elements()?).zip(&mut slots) {
+                self.take_partition(topic, slot, &mut fields, take)?;
             }
         }
         // Rotate the partitions, so that none starves when responses are full.

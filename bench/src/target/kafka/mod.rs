@@ -70,15 +70,15 @@ impl KafkaTarget {
         let version = session.greet()?.map(|level| format!("metadata.version {level}")).unwrap_or_default();
         let ringmain = session.ringmain_version()?;
         // Unresolvable hosts are skipped: they are not local, and these addresses only serve to find local processes.
-        let told = session.brokers()?;
-        for (host, _) in &told {
+        let advertised = session.brokers()?;
+        for (host, _) in &advertised {
             dialler.name(host);
         }
-        let told = told.into_iter().filter_map(|(host, port)| resolve(&host, port).ok());
+        let advertised = advertised.into_iter().filter_map(|(host, port)| resolve(&host, port).ok());
         Ok(Self {
             dialler,
             address,
-            brokers: listed.into_iter().chain(told).collect(),
+            brokers: listed.into_iter().chain(advertised).collect(),
             is_ringmain: ringmain.is_some(),
             broker: match ringmain {
                 Some(version) => Broker { product: "Ringmain".to_owned(), version },
@@ -125,12 +125,12 @@ impl Target for KafkaTarget {
         created?;
         let leaders = wait_for_leaders(&mut session, name, partitions)?;
         self.replicas = leaders.iter().map(|leader| leader.replicas).min().unwrap_or(1);
-        let mut places = BTreeMap::<(&str, u16), Vec<u32>>::new();
+        let mut by_leader = BTreeMap::<(&str, u16), Vec<u32>>::new();
         for (leader, index) in leaders.iter().zip(0..) {
-            places.entry((&leader.host, leader.port)).or_default().push(index);
+            by_leader.entry((&leader.host, leader.port)).or_default().push(index);
         }
         let mut addresses = BTreeMap::new();
-        for ((host, port), partitions) in places {
+        for ((host, port), partitions) in by_leader {
             let address = resolve(host, port)?;
             wait_until_served(&self.dialler, address, name, &partitions)?;
             addresses.extend(partitions.into_iter().map(|index| (index, address)));

@@ -60,12 +60,12 @@ impl Session {
                 put_length(out, message.len());
                 out.extend(&message);
             };
-            let (code, problem, answer) = self.request(SASL_AUTHENTICATE, body, |mut fields| {
+            let (code, problem, response) = self.request(SASL_AUTHENTICATE, body, |mut fields| {
                 let (code, problem) = (fields.i16()?, fields.nullable_string()?);
                 Ok((code, problem.map(str::to_owned), fields.bytes()?.to_vec()))
             })?;
             refuse(SASL_AUTHENTICATE, code, problem)?;
-            Ok(answer)
+            Ok(response)
         })
     }
 
@@ -84,8 +84,8 @@ impl Session {
         )?;
         refuse(API_VERSIONS, greeting.code, None)?;
         for api in APIS {
-            let spoken = greeting.versions.get(&api.key);
-            if !spoken.is_some_and(|&(oldest, newest)| (oldest..=newest).contains(&api.version)) {
+            let supported = greeting.versions.get(&api.key);
+            if !supported.is_some_and(|&(oldest, newest)| (oldest..=newest).contains(&api.version)) {
                 let message =
                     format!("the broker has no version {} of it; Kafka 2.4 or newer has", api.version);
                 return Err(TargetError::Refused { request: api.name.to_owned(), message });
@@ -271,11 +271,11 @@ impl Session {
         encode_request(api, self.requests, &mut request, body);
         self.control.send(&request)?;
         self.control.receive(|bytes| {
-            let Some(answer) = Answer::split(bytes)? else { return Ok(None) };
-            if answer.correlation != self.requests {
+            let Some(response) = Answer::split(bytes)? else { return Ok(None) };
+            if response.correlation != self.requests {
                 return Err(ProtocolError::new(format!("an answer to another request than {}", api.name)));
             }
-            Ok(Some((read(answer.fields)?, answer.length)))
+            Ok(Some((read(response.fields)?, response.length)))
         })
     }
 }

@@ -121,10 +121,11 @@ fn answers_recorded_from_kafka_are_understood() {
     }
     assert!(rest.is_empty());
 
-    let asked = partitions(3);
+    let requested = partitions(3);
     // Both in request order and in a different order.
-    for asked in [[asked[0], asked[1], asked[2]], [asked[2], asked[0], asked[1]]] {
-        let mut consumer = KafkaConsumer::new(topics(), &asked);
+    for requested in [[requested[0], requested[1], requested[2]], [requested[2], requested[0], requested[1]]]
+    {
+        let mut consumer = KafkaConsumer::new(topics(), &requested);
         let mut found = Vec::new();
         let mut take = |partition: Partition, value: &[u8]| {
             found.push(format!("{}: {}", partition.index, String::from_utf8_lossy(value)));

@@ -42,10 +42,11 @@ impl NatsProducer {
 
     /// Handles an acknowledgement. Returns the response if it was the last one for its request.
     fn take_acknowledgement(&mut self, delivery: &Delivery<'_>) -> Result<Option<Answer>, ProtocolError> {
-        let unasked = || ProtocolError::new(format!("a message to {} without a request", delivery.subject));
+        let unsolicited =
+            || ProtocolError::new(format!("a message to {} without a request", delivery.subject));
         let request = delivery.subject.strip_prefix(&self.inbox).and_then(|number| number.parse().ok());
-        let request = request.ok_or_else(unasked)?;
-        let waiting = self.waiting.get_mut(&request).ok_or_else(unasked)?;
+        let request = request.ok_or_else(unsolicited)?;
+        let waiting = self.waiting.get_mut(&request).ok_or_else(unsolicited)?;
         if let Some(refused) = refusal(delivery)? {
             waiting.refused.get_or_insert(refused);
         }
@@ -65,17 +66,17 @@ impl Producer for NatsProducer {
         let is_batched = self.atomic && records.len() > 1;
         let mut acknowledgements = 0;
         let mut headers = String::new();
-        for (place, record) in records.iter().enumerate() {
+        for (index, record) in records.iter().enumerate() {
             headers.clear();
             if let Some(key) = record.key {
                 put_header(&mut headers, KEY_HEADER, key.escape_ascii());
             }
             let mut addresses = &with_reply;
             if is_batched {
-                let (batch, sequence) = (place / BATCH_RECORDS_MAX, place % BATCH_RECORDS_MAX + 1);
+                let (batch, sequence) = (index / BATCH_RECORDS_MAX, index % BATCH_RECORDS_MAX + 1);
                 put_header(&mut headers, "Nats-Batch-Id", format_args!("{reply}.{batch}"));
                 put_header(&mut headers, "Nats-Batch-Sequence", sequence);
-                if sequence == BATCH_RECORDS_MAX || place + 1 == records.len() {
+                if sequence == BATCH_RECORDS_MAX || index + 1 == records.len() {
                     put_header(&mut headers, "Nats-Batch-Commit", 1);
                 } else {
                     addresses = &subject;

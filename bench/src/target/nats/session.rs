@@ -59,7 +59,7 @@ impl Session {
         let reply = format!("{}api", self.inbox());
         put_publish(&mut request, &format!("$JS.API.{subject}"), &reply, body.to_string().as_bytes());
         self.control.send(&request)?;
-        let answer: Value = receive(&mut self.control, |message| match message {
+        let response: Value = receive(&mut self.control, |message| match message {
             Message::Delivery(delivery) => match delivery.status() {
                 None => parse_json(delivery.payload).map(Some),
                 Some(status) => Err(ProtocolError::new(format!("status {status} for {subject}"))),
@@ -67,9 +67,9 @@ impl Session {
             Message::Ping | Message::Info(_) => Ok(None),
             other => Err(other.unexpected()),
         })?;
-        match answer.get("error") {
+        match response.get("error") {
             Some(error) => Err(refused(subject, error["description"].as_str().unwrap_or("for no reason"))),
-            None => Ok(answer),
+            None => Ok(response),
         }
     }
 

@@ -91,8 +91,8 @@ impl Target for RedisTarget {
     }
 
     fn acknowledgement(&mut self) -> Result<Acknowledgement, TargetError> {
-        let answer = ask(self.address, &["CONFIG", "GET", "append*"])?;
-        let settings = answer.chunks_exact(2).map(|pair| (pair[0].as_str(), pair[1].as_str())).collect();
+        let response = ask(self.address, &["CONFIG", "GET", "append*"])?;
+        let settings = response.chunks_exact(2).map(|pair| (pair[0].as_str(), pair[1].as_str())).collect();
         Ok(judge(&settings))
     }
 

@@ -29,12 +29,16 @@ pub(super) fn judge(acks: Acks, replicas: u16, settings: &[(String, String)]) ->
     } else {
         told(&["flush.messages", "flush.ms"])
     };
-    let copies = if replicas > 1 {
+    let replication = if replicas > 1 {
         format!(", replicas={replicas}{}", told(&["min.insync.replicas"]))
     } else {
         String::new()
     };
-    Acknowledgement { durability, words: format!("acks={acks}{sync}{copies}"), stated_by: StatedBy::Broker }
+    Acknowledgement {
+        durability,
+        words: format!("acks={acks}{sync}{replication}"),
+        stated_by: StatedBy::Broker,
+    }
 }
 
 #[cfg(test)]
@@ -68,10 +72,10 @@ mod tests {
 
     #[test]
     fn copies_are_told_and_outlast_a_node() {
-        let copies = ("min.insync.replicas", "2");
+        let replication = ("min.insync.replicas", "2");
         let words = "acks=all, synced before every acknowledgement, replicas=3, min.insync.replicas=2";
-        assert_eq!(judged(Acks::All, 3, &[copies]), (Durability::Synced, words.to_owned()));
-        let relaxed = [("flush.ms", "200"), copies];
+        assert_eq!(judged(Acks::All, 3, &[replication]), (Durability::Synced, words.to_owned()));
+        let relaxed = [("flush.ms", "200"), replication];
         assert_eq!(judged(Acks::All, 3, &relaxed).0, Durability::Replicated);
         assert_eq!(judged(Acks::Leader, 3, &relaxed).0, Durability::Written);
     }

@@ -38,12 +38,12 @@ impl LeaderSearch {
 impl Leaders for LeaderSearch {
     fn find(&mut self) -> bool {
         let greeted = self.nodes.iter().filter_map(|&(address, _)| greet(&self.dialler, address));
-        let mut answering: Vec<Node> = greeted.collect();
+        let mut reachable: Vec<Node> = greeted.collect();
         let mut owners = Vec::with_capacity(self.topics.len());
         for topic in &self.topics {
             let described: Vec<_> =
-                answering.iter_mut().map(|node| node.describe(topic).ok().flatten()).collect();
-            let heard = answering.iter().zip(&described).map(|(node, topic)| View {
+                reachable.iter_mut().map(|node| node.describe(topic).ok().flatten()).collect();
+            let reported = reachable.iter().zip(&described).map(|(node, topic)| View {
                 address: node.address,
                 hello: &node.hello,
                 topic: topic.as_ref(),
@@ -51,11 +51,11 @@ impl Leaders for LeaderSearch {
             // A partition led by an unreachable node counts as having no leader yet.
             let listed =
                 self.nodes.iter().map(|(address, hello)| View { address: *address, hello, topic: None });
-            let Ok(Some(found)) = Owners::find(&heard.chain(listed).collect::<Vec<_>>()) else {
+            let Ok(Some(found)) = Owners::find(&reported.chain(listed).collect::<Vec<_>>()) else {
                 return false;
             };
             // A new leader rejects records until enough replicas are in sync.
-            if !matches!(answering[0].has_copies_in_sync(topic), Ok(true)) {
+            if !matches!(reachable[0].has_copies_in_sync(topic), Ok(true)) {
                 return false;
             }
             owners.push(found.addresses);

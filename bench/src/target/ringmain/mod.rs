@@ -165,8 +165,8 @@ impl Target for Ringmain {
         };
         let topic = self.nodes[0].session.create_topic(request);
         // Unless the request itself was rejected, the topic may exist and must be deleted.
-        let mut for_good = ErrorCode::ALL.iter().filter(|code| code.blame() == Blame::Caller);
-        if !for_good.any(|&code| is_refused_with(&topic, code)) {
+        let mut permanent_errors = ErrorCode::ALL.iter().filter(|code| code.blame() == Blame::Caller);
+        if !permanent_errors.any(|&code| is_refused_with(&topic, code)) {
             self.created.push(name.to_owned());
         }
         let topic = topic?;

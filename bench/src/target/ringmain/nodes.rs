@@ -109,9 +109,9 @@ impl Owners {
             return Ok(None);
         };
         let mut owners = Self { addresses: Vec::with_capacity(topic.partitions.len()), sent_on: 0 };
-        for (place, partition) in topic.partitions.iter().enumerate() {
+        for (index, partition) in topic.partitions.iter().enumerate() {
             let leading = views.iter().find_map(|view| {
-                let partition = view.topic?.partitions.get(place)?;
+                let partition = view.topic?.partitions.get(index)?;
                 (partition.leader == view.hello.node).then_some((view, partition.shard))
             });
             let is_listed = views.iter().any(|view| view.hello.node == partition.leader);

@@ -241,8 +241,8 @@ impl Consumer {
         epoch_of: impl Fn(PartitionId) -> LeaderEpoch,
     ) -> Option<(FetchRequest, Vec<SentFetch>)> {
         // Half of a shard's budget may be buffered and the other half in flight.
-        let share = self.config.prefetch_bytes_max / (2 * shards.max(1) as u32);
-        let bytes_max = share.max(FETCH_BYTES_MIN);
+        let budget = self.config.prefetch_bytes_max / (2 * shards.max(1) as u32);
+        let bytes_max = budget.max(FETCH_BYTES_MIN);
         let held = self.fetched_bytes.get(&shard).copied().unwrap_or(0);
         if held >= bytes_max as usize {
             self.awaiting_room.insert(shard, bytes_max as usize);
@@ -296,18 +296,18 @@ impl Consumer {
         now: Duration,
         shard: NodeShard,
         sent: &[SentFetch],
-        answer: &FetchResponse,
+        response: &FetchResponse,
         mut payload: Bytes,
     ) -> Result<Vec<PartitionId>, ClientError> {
-        let lengths: u64 = answer.parts.iter().map(|part| u64::from(part.length)).sum();
-        if answer.parts.len() != sent.len() || lengths != payload.len() as u64 {
+        let lengths: u64 = response.parts.iter().map(|part| u64::from(part.length)).sum();
+        if response.parts.len() != sent.len() || lengths != payload.len() as u64 {
             self.handle_lost(now, sent);
             return Err(ClientError::Protocol {
                 violation: "a fetch response that does not match its request",
             });
         }
         let mut moved = Vec::new();
-        for (sent, part) in sent.iter().zip(&answer.parts) {
+        for (sent, part) in sent.iter().zip(&response.parts) {
             let batches = payload.split_to(part.length as usize);
             moved.extend(self.handle_part(now, shard, *sent, part, batches));
         }
@@ -519,9 +519,9 @@ impl Consumer {
         let delay = self.jitter.delay(attempts);
         let assignment = self.current(sent)?;
         assignment.in_fetch = false;
-        let is_unheard_of = assignment.is_new && error.code() == ErrorCode::UnknownTopicOrPartition;
+        let is_not_yet_known = assignment.is_new && error.code() == ErrorCode::UnknownTopicOrPartition;
         // A node whose storage failed stops; its records are there after the restart.
-        let will_pass = is_unheard_of || error.code() == ErrorCode::StorageFailed;
+        let will_pass = is_not_yet_known || error.code() == ErrorCode::StorageFailed;
         if error.fault() == Fault::Retriable || will_pass {
             assignment.retry_at = now + delay;
             assignment.attempts += 1;

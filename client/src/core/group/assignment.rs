@@ -54,7 +54,7 @@ impl Assignor {
         }
         withhold(&mut readers);
         let withholds = readers.iter().any(|reader| !reader.promised.is_empty());
-        let told = readers.into_iter().map(|Reader { member, shares, promised, .. }| {
+        let assignments = readers.into_iter().map(|Reader { member, shares, promised, .. }| {
             let mut assignment = encode_assignment(
                 shares.iter().map(|(topic, partitions)| (topic.as_str(), partitions.as_slice())),
             );
@@ -63,7 +63,7 @@ impl Assignor {
             }
             GroupAssignment { member: member.member.clone(), assignment }
         });
-        (told.collect(), withholds)
+        (assignments.collect(), withholds)
     }
 }
 
@@ -99,20 +99,20 @@ impl<'a> Reader<'a> {
 
 /// Removes from each assignment the partitions that another member still owns.
 fn withhold(readers: &mut [Reader<'_>]) {
-    let mut keepers: BTreeMap<String, BTreeMap<PartitionIndex, BTreeSet<usize>>> = BTreeMap::new();
-    for (place, reader) in readers.iter().enumerate() {
+    let mut owners: BTreeMap<String, BTreeMap<PartitionIndex, BTreeSet<usize>>> = BTreeMap::new();
+    for (index, reader) in readers.iter().enumerate() {
         for (topic, partitions) in &reader.kept {
-            let keepers = keepers.entry(topic.clone()).or_default();
+            let owners = owners.entry(topic.clone()).or_default();
             for &partition in partitions {
-                keepers.entry(partition).or_default().insert(place);
+                owners.entry(partition).or_default().insert(index);
             }
         }
     }
-    for (place, Reader { shares, promised, .. }) in readers.iter_mut().enumerate() {
+    for (index, Reader { shares, promised, .. }) in readers.iter_mut().enumerate() {
         shares.retain(|topic, partitions| {
-            let Some(keepers) = keepers.get(topic) else { return true };
+            let Some(owners) = owners.get(topic) else { return true };
             let is_kept = |partition: &mut PartitionIndex| {
-                keepers.get(partition).is_some_and(|all| all.iter().ne([&place]))
+                owners.get(partition).is_some_and(|all| all.iter().ne([&index]))
             };
             for partition in partitions.extract_if(.., is_kept) {
                 promised.entry(topic.clone()).or_default().push(partition);
@@ -129,47 +129,48 @@ fn assign_with_few_moves(readers: &mut [Reader<'_>], partitions: &BTreeMap<Strin
     let mut topics = Vec::new();
     for (topic, &count) in partitions {
         let mut free: BTreeSet<u32> = (0..count).collect();
-        let mut hands: Vec<(usize, Vec<u32>)> = Vec::new();
-        for (place, reader) in readers.iter().enumerate().filter(|(_, it)| it.topics.contains(topic.as_str()))
+        let mut holdings: Vec<(usize, Vec<u32>)> = Vec::new();
+        for (index, reader) in readers.iter().enumerate().filter(|(_, it)| it.topics.contains(topic.as_str()))
         {
             let kept = reader.kept.get(topic).into_iter().flatten().map(|partition| partition.get());
             let kept: Vec<u32> = kept.filter(|partition| free.remove(partition)).collect();
-            loads[place] += kept.len();
-            hands.push((place, kept));
+            loads[index] += kept.len();
+            holdings.push((index, kept));
         }
-        topics.push((topic, hands, free));
+        topics.push((topic, holdings, free));
     }
-    for (_, hands, free) in &mut topics {
+    for (_, holdings, free) in &mut topics {
         for &partition in free.iter() {
-            let least = hands.iter_mut().min_by_key(|(place, hand)| (loads[*place], hand.len()));
-            let Some((place, hand)) = least else { break };
-            loads[*place] += 1;
-            hand.push(partition);
+            let least = holdings.iter_mut().min_by_key(|(index, holding)| (loads[*index], holding.len()));
+            let Some((index, holding)) = least else { break };
+            loads[*index] += 1;
+            holding.push(partition);
         }
     }
     // Move one partition per topic at a time, so that a new member gets some of every topic.
-    while topics.iter_mut().map(|(_, hands, _)| usize::from(move_one(hands, &mut loads))).sum::<usize>() > 0 {
-    }
-    for (topic, hands, _) in topics {
-        for (place, mut hand) in hands.into_iter().filter(|(_, hand)| !hand.is_empty()) {
-            hand.sort_unstable();
-            readers[place].take(topic, hand.into_iter());
+    while topics.iter_mut().map(|(_, holdings, _)| usize::from(move_one(holdings, &mut loads))).sum::<usize>()
+        > 0
+    {}
+    for (topic, holdings, _) in topics {
+        for (index, mut holding) in holdings.into_iter().filter(|(_, holding)| !holding.is_empty()) {
+            holding.sort_unstable();
+            readers[index].take(topic, holding.into_iter());
         }
     }
 }
 
 /// Moves one partition of a topic from the most loaded member to the least loaded, if that improves the balance.
-fn move_one(hands: &mut [(usize, Vec<u32>)], loads: &mut [usize]) -> bool {
-    let load = |&hand: &usize| loads[hands[hand].0];
-    let most = (0..hands.len()).filter(|&hand| !hands[hand].1.is_empty()).max_by_key(load);
-    let least = (0..hands.len()).min_by_key(load);
+fn move_one(holdings: &mut [(usize, Vec<u32>)], loads: &mut [usize]) -> bool {
+    let load = |&holding: &usize| loads[holdings[holding].0];
+    let most = (0..holdings.len()).filter(|&holding| !holdings[holding].1.is_empty()).max_by_key(load);
+    let least = (0..holdings.len()).min_by_key(load);
     let Some((from, to)) = most.zip(least).filter(|(from, to)| load(from) > load(to) + 1) else {
         return false;
     };
-    let moved = hands[from].1.pop();
-    hands[to].1.extend(moved);
-    loads[hands[from].0] -= 1;
-    loads[hands[to].0] += 1;
+    let moved = holdings[from].1.pop();
+    holdings[to].1.extend(moved);
+    loads[holdings[from].0] -= 1;
+    loads[holdings[to].0] += 1;
     true
 }
 
@@ -180,8 +181,8 @@ fn assign_ranges(readers: &mut [Reader<'_>], partitions: &BTreeMap<String, u32>)
         let all = u32::try_from(readers.len()).unwrap_or(u32::MAX).max(1);
         let (each, more) = (count / all, count % all);
         let mut next = 0;
-        for (place, reader) in (0..).zip(&mut readers) {
-            let end = next + each + u32::from(place < more);
+        for (index, reader) in (0..).zip(&mut readers) {
+            let end = next + each + u32::from(index < more);
             if end > next {
                 reader.take(topic, next..end);
             }
@@ -195,11 +196,11 @@ fn assign_in_turns(readers: &mut [Reader<'_>], partitions: &BTreeMap<String, u32
     let mut turn = 0;
     for (topic, &partitions) in partitions {
         for partition in 0..partitions {
-            let in_turn = (turn..turn + count).map(|place| place % count);
-            let mut reads = in_turn.filter(|&place| readers[place].topics.contains(topic.as_str()));
-            let Some(place) = reads.next() else { break };
-            readers[place].take(topic, core::iter::once(partition));
-            turn = place + 1;
+            let in_turn = (turn..turn + count).map(|index| index % count);
+            let mut reads = in_turn.filter(|&index| readers[index].topics.contains(topic.as_str()));
+            let Some(index) = reads.next() else { break };
+            readers[index].take(topic, core::iter::once(partition));
+            turn = index + 1;
         }
     }
 }
@@ -225,15 +226,15 @@ mod tests {
         partitions: &[(&str, u32)],
     ) -> Vec<String> {
         let partitions = partitions.iter().map(|&(topic, count)| (topic.to_owned(), count)).collect();
-        let told = assignor.assign(members, &partitions).0.into_iter().map(|told| {
-            let shares = decode_assignment(&told.assignment).expect("it was just written");
+        let assignments = assignor.assign(members, &partitions).0.into_iter().map(|assignments| {
+            let shares = decode_assignment(&assignments.assignment).expect("it was just written");
             let shares = shares.into_iter().map(|(topic, partitions)| {
                 let partitions: Vec<String> = partitions.iter().map(ToString::to_string).collect();
                 format!("{topic}:{}", partitions.join(","))
             });
-            format!("{} {}", told.member, shares.collect::<Vec<_>>().join(" "))
+            format!("{} {}", assignments.member, shares.collect::<Vec<_>>().join(" "))
         });
-        told.collect()
+        assignments.collect()
     }
 
     fn keeping(id: &str, kept: &[u32]) -> JoinedGroupMember {
@@ -273,17 +274,18 @@ mod tests {
     #[test]
     fn members_with_different_topics_get_as_much_as_each_other() {
         let members = [member("a", None, &["images", "orders"]), member("b", None, &["orders"])];
-        let told = assigned(Assignor::Cooperative, &members, &[("images", 2), ("orders", 4), ("unread", 1)]);
-        assert_eq!(told, ["a images:0,1 orders:2", "b orders:0,1,3"]);
+        let assignments =
+            assigned(Assignor::Cooperative, &members, &[("images", 2), ("orders", 4), ("unread", 1)]);
+        assert_eq!(assignments, ["a images:0,1 orders:2", "b orders:0,1,3"]);
     }
 
     #[test]
     fn ranges_are_neighbours_and_the_first_ones_get_one_more() {
         let four = ["c1", "c2", "c3", "c4"].map(|id| member(id, None, &["orders"]));
-        let told = assigned(Assignor::Range, &four, &[("orders", 10)]);
-        assert_eq!(told, ["c1 orders:0,1,2", "c2 orders:3,4,5", "c3 orders:6,7", "c4 orders:8,9"]);
-        let told = assigned(Assignor::Range, &four, &[("orders", 2)]);
-        assert_eq!(told, ["c1 orders:0", "c2 orders:1", "c3 ", "c4 "]);
+        let assignments = assigned(Assignor::Range, &four, &[("orders", 10)]);
+        assert_eq!(assignments, ["c1 orders:0,1,2", "c2 orders:3,4,5", "c3 orders:6,7", "c4 orders:8,9"]);
+        let assignments = assigned(Assignor::Range, &four, &[("orders", 2)]);
+        assert_eq!(assignments, ["c1 orders:0", "c2 orders:1", "c3 ", "c4 "]);
     }
 
     #[test]

@@ -50,7 +50,7 @@ impl<T> Lines<T> {
         if line.key.is_some() {
             match self.behind.entry(line.clone()) {
                 Entry::Occupied(mut others) => return others.get_mut().push_back((number, record)),
-                Entry::Vacant(nobody) => nobody.insert(VecDeque::new()),
+                Entry::Vacant(vacant) => vacant.insert(VecDeque::new()),
             };
         }
         self.ready.insert(number, (line, record));

@@ -107,9 +107,9 @@ impl Places {
     pub(super) fn begin(&mut self, begun: Begun) {
         let Begun { partition, offset, committed } = begun;
         let before = self.places.remove(&partition);
-        let begun = before.as_ref().map_or(offset, |place| place.begun.min(offset));
-        let is_given = before.as_ref().is_some_and(|place| place.is_given);
-        let mut loans = before.map(|place| place.loans).unwrap_or_default();
+        let begun = before.as_ref().map_or(offset, |position| position.begun.min(offset));
+        let is_given = before.as_ref().is_some_and(|position| position.is_given);
+        let mut loans = before.map(|position| position.loans).unwrap_or_default();
         loans.forget_from(offset);
         self.places.insert(
             partition,
@@ -129,54 +129,57 @@ impl Places {
 
     /// Records that everything before `next` was delivered.
     pub(super) fn give(&mut self, partition: &Partition, next: Offset) {
-        if let Some(place) = self.places.get_mut(partition) {
-            (place.given, place.is_lending) = (next, false);
+        if let Some(position) = self.places.get_mut(partition) {
+            (position.given, position.is_lending) = (next, false);
             self.note_given(partition);
         }
     }
 
     /// Records the delivery of a record that the application will finish explicitly. `next` is the offset after it.
     pub(super) fn lend(&mut self, now: Duration, loan: &Loan, next: Offset) {
-        let Some(place) = self.places.get_mut(&loan.partition) else { return };
+        let Some(position) = self.places.get_mut(&loan.partition) else { return };
         // This does not finish records that were delivered without a loan.
-        place.is_lending |= place.done == place.given;
-        place.given = next;
-        if place.is_lending {
-            place.done = next;
+        position.is_lending |= position.done == position.given;
+        position.given = next;
+        if position.is_lending {
+            position.done = next;
         }
-        place.loans.lend(now, loan);
+        position.loans.lend(now, loan);
     }
 
     pub(super) fn loans(&self, partition: &Partition) -> Option<&Loans> {
-        self.places.get(partition).map(|place| &place.loans)
+        self.places.get(partition).map(|position| &position.loans)
     }
 
     pub(super) fn loans_mut(&mut self, partition: &Partition) -> Option<&mut Loans> {
-        self.places.get_mut(partition).map(|place| &mut place.loans)
+        self.places.get_mut(partition).map(|position| &mut position.loans)
     }
 
     /// Returns when processing of the oldest lent record began.
     pub(super) fn lent_since(&self) -> Option<Duration> {
-        self.places.values().filter_map(|place| place.loans.since()).min()
+        self.places.values().filter_map(|position| position.loans.since()).min()
     }
 
     /// Takes a record that was returned unfinished, from a partition that `is_open`.
     pub(super) fn poll_returned(&mut self, is_open: impl Fn(&Partition) -> bool) -> Option<Record> {
-        let mut open = self.places.iter_mut().filter(|(it, place)| place.loans.has_returned() && is_open(it));
+        let mut open =
+            self.places.iter_mut().filter(|(it, position)| position.loans.has_returned() && is_open(it));
         open.next()?.1.loans.poll_returned()
     }
 
     /// Skips offsets that have no records. If `is_done` and all earlier offsets are finished, these are finished too.
     pub(super) fn skip(&mut self, partition: &Partition, offsets: Range<Offset>, is_done: bool) {
-        let Some(place) = self.places.get_mut(partition).filter(|place| place.given == offsets.start) else {
+        let Some(position) =
+            self.places.get_mut(partition).filter(|position| position.given == offsets.start)
+        else {
             return;
         };
-        place.given = offsets.end;
-        if place.enrolled == offsets.start {
-            place.enrolled = offsets.end;
+        position.given = offsets.end;
+        if position.enrolled == offsets.start {
+            position.enrolled = offsets.end;
         }
-        if is_done && place.done == offsets.start {
-            place.done = offsets.end;
+        if is_done && position.done == offsets.start {
+            position.done = offsets.end;
         }
         self.note_given(partition);
     }
@@ -187,11 +190,11 @@ impl Places {
             return None;
         }
         let mut offsets = Vec::new();
-        for (partition, place) in self.places.iter_mut().filter(|(_, place)| !place.is_gone) {
+        for (partition, position) in self.places.iter_mut().filter(|(_, position)| !position.is_gone) {
             // Otherwise `done` would be committed when the partition is released, undoing the commits of transactions.
-            place.committed = Some(place.done);
-            place.enrolled = place.given;
-            offsets.push(offset_of(partition, place.given));
+            position.committed = Some(position.done);
+            position.enrolled = position.given;
+            offsets.push(offset_of(partition, position.given));
         }
         Some(offsets)
     }
@@ -199,26 +202,26 @@ impl Places {
     /// Marks all delivered records as finished.
     pub(super) fn finish(&mut self) {
         for partition in self.given.drain(..) {
-            if let Some(place) = self.places.get_mut(&partition) {
-                (place.done, place.is_given) = (place.given, false);
+            if let Some(position) = self.places.get_mut(&partition) {
+                (position.done, position.is_given) = (position.given, false);
             }
         }
     }
 
     /// Sets the application's position. Returns whether the member owns the partition and owned it when these records were delivered.
     pub(super) fn finish_upto(&mut self, partition: &Partition, next: Offset) -> bool {
-        let Some(place) = self.places.get_mut(partition).filter(|place| next >= place.begun) else {
+        let Some(position) = self.places.get_mut(partition).filter(|position| next >= position.begun) else {
             return false;
         };
-        place.done = next;
-        place.loans.finish_before(next);
+        position.done = next;
+        position.loans.finish_before(next);
         self.note_given(partition);
         true
     }
 
     /// Returns a partition's finished offset and its committed offset.
     pub(super) fn done(&self, partition: &Partition) -> Option<(Offset, Option<Offset>)> {
-        self.places.get(partition).map(|place| (place.done, place.committed))
+        self.places.get(partition).map(|position| (position.done, position.committed))
     }
 
     /// Returns whether any partition has uncommitted progress.
@@ -233,34 +236,34 @@ impl Places {
 
     /// Returns whether any delivered records are not covered by a commit.
     pub(super) fn has_unfinished(&self) -> bool {
-        self.places.values().any(|place| place.lacks(place.given))
+        self.places.values().any(|position| position.lacks(position.given))
     }
 
     /// Returns the offsets that have yet to be committed.
     pub(super) fn uncommitted(&self) -> Vec<GroupOffset> {
-        let behind = self.places.iter().filter(|(_, place)| place.is_behind());
-        behind.map(|(partition, place)| offset_of(partition, place.safe())).collect()
+        let behind = self.places.iter().filter(|(_, position)| position.is_behind());
+        behind.map(|(partition, position)| offset_of(partition, position.safe())).collect()
     }
 
     /// Records that an offset was committed, or never will be because the partition is gone.
     pub(super) fn note_committed(&mut self, offset: &GroupOffset) {
         let partition = (Arc::from(offset.topic.as_str()), offset.partition);
-        if let Some(place) = self.places.get_mut(&partition) {
-            place.committed = Some(offset.offset);
+        if let Some(position) = self.places.get_mut(&partition) {
+            position.committed = Some(offset.offset);
         }
     }
 
     /// Stops committing for a deleted partition, since a commit would apply to a new topic with the same name.
     pub(super) fn lose(&mut self, partition: &Partition) {
-        if let Some(place) = self.places.get_mut(partition) {
-            place.is_gone = true;
+        if let Some(position) = self.places.get_mut(partition) {
+            position.is_gone = true;
         }
     }
 
     /// Records that a partition may have delivered but unfinished records.
     fn note_given(&mut self, partition: &Partition) {
-        if let Some(place) = self.places.get_mut(partition)
-            && !core::mem::replace(&mut place.is_given, true)
+        if let Some(position) = self.places.get_mut(partition)
+            && !core::mem::replace(&mut position.is_given, true)
         {
             self.given.push(partition.clone());
         }
@@ -273,11 +276,11 @@ impl Places {
 
     /// Removes a released partition.
     pub(super) fn remove(&mut self, partition: &Partition) {
-        let Some(place) = self.places.remove(partition) else { return };
-        self.has_dropped |= place.given != place.enrolled;
-        let from = place.committed.unwrap_or(place.begun);
-        let to = place.loans.reach().map_or(place.safe(), |reach| reach.max(place.safe()));
-        if from < to && !place.is_gone {
+        let Some(position) = self.places.remove(partition) else { return };
+        self.has_dropped |= position.given != position.enrolled;
+        let from = position.committed.unwrap_or(position.begun);
+        let to = position.loans.reach().map_or(position.safe(), |reach| reach.max(position.safe()));
+        if from < to && !position.is_gone {
             self.forfeited.insert(partition.clone(), from..to);
         }
     }

@@ -20,15 +20,15 @@ impl Producer {
         &mut self,
         now: Duration,
         batches: &[SentBatch],
-        answer: &ProduceResponse,
+        response: &ProduceResponse,
     ) -> Result<Vec<PartitionId>, ClientError> {
-        if answer.parts.len() != batches.len() {
+        if response.parts.len() != batches.len() {
             self.handle_lost(batches);
             return Err(ClientError::Protocol {
                 violation: "a produce response whose parts do not match its request",
             });
         }
-        let parts = batches.iter().zip(&answer.parts);
+        let parts = batches.iter().zip(&response.parts);
         Ok(parts.filter_map(|(batch, part)| self.handle_part(now, *batch, part)).collect())
     }
 
@@ -92,7 +92,7 @@ impl Producer {
             queue.handle_gap(sent.serial);
             return None;
         }
-        let begins_anew = !self.is_resumed
+        let restarts_sequence = !self.is_resumed
             && match code {
                 ErrorCode::UnknownProducer => queue.handle_forgotten(sent.serial),
                 // A leader was lost with records that only it had, a risk that acks=1 accepts. The gap proves that nothing after it is
@@ -102,7 +102,7 @@ impl Producer {
                 }
                 _ => false,
             };
-        if begins_anew {
+        if restarts_sequence {
             self.identity.renew();
             return None;
         }

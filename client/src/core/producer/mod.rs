@@ -263,8 +263,8 @@ impl Producer {
     }
 
     /// Handles the response with a producer ID.
-    pub(crate) fn handle_identity(&mut self, answer: &InitProducerResponse) {
-        self.identity = IdentityState::Known(Identity { producer: answer.producer, epoch: answer.epoch });
+    pub(crate) fn handle_identity(&mut self, response: &InitProducerResponse) {
+        self.identity = IdentityState::Known(Identity { producer: response.producer, epoch: response.epoch });
     }
 
     /// Handles a failed request for a producer ID.

@@ -61,9 +61,10 @@ impl Attending {
                 Task::Wait(until) => self.wait(until).await,
                 Task::Join(request) => {
                     let timeout = self.config.terms.rebalance_timeout + self.client.shared().request_timeout;
-                    let asked = self.client.ask_member(self.consumer.key(), Api::JoinGroup, request, timeout);
+                    let pending =
+                        self.client.ask_member(self.consumer.key(), Api::JoinGroup, request, timeout);
                     tokio::select! {
-                        joined = asked => self.tell(|member, now| member.handle_joined(now, joined)),
+                        joined = pending => self.tell(|member, now| member.handle_joined(now, joined)),
                         () = self.attend_aside() => None,
                     };
                 }
@@ -116,11 +117,11 @@ impl Attending {
                 }
                 Task::Heartbeat(request) => {
                     let timeout = self.config.terms.session_timeout / 2;
-                    let heard = self
+                    let response = self
                         .client
                         .ask_member(self.consumer.key(), Api::GroupHeartbeat, request, timeout)
                         .await;
-                    self.tell(|member, now| member.handle_heartbeat(now, heard));
+                    self.tell(|member, now| member.handle_heartbeat(now, response));
                 }
                 Task::Commit(request) => {
                     let outcome = self.commit(Some(self.consumer.key()), &request).await;
@@ -167,8 +168,8 @@ impl Attending {
                 Aside::Yield(partitions) => self.give_back(partitions),
                 Aside::Heartbeat(request) => {
                     let timeout = self.config.terms.session_timeout / 2;
-                    let heard = self.client.ask_group(None, Api::GroupHeartbeat, request, timeout).await;
-                    self.tell(|member, now| member.handle_heartbeat_aside(now, heard));
+                    let response = self.client.ask_group(None, Api::GroupHeartbeat, request, timeout).await;
+                    self.tell(|member, now| member.handle_heartbeat_aside(now, response));
                 }
                 Aside::Commit(request) => {
                     let outcome = self.commit(None, &request).await;
@@ -236,12 +237,12 @@ impl Attending {
         handle: impl FnOnce(&mut Member, Duration) -> Option<Result<(), ClientError>>,
     ) {
         self.attend(|attendance, now| {
-            let Some(told) = handle(&mut attendance.member, now) else { return };
+            let Some(result) = handle(&mut attendance.member, now) else { return };
             // The partitions may have been released without this commit, and without the one that was to follow.
-            let is_last = told.is_err() && !attendance.member.can_commit();
+            let is_last = result.is_err() && !attendance.member.can_commit();
             let waiters =
                 if is_last { attendance.commits.len() } else { waiters.min(attendance.commits.len()) };
-            tell_committers(attendance.commits.drain(..waiters).collect(), &told);
+            tell_committers(attendance.commits.drain(..waiters).collect(), &result);
         });
     }
 
@@ -309,9 +310,9 @@ impl Attendance {
     }
 }
 
-fn tell_committers(committers: Vec<Waiter>, told: &Result<(), ClientError>) {
+fn tell_committers(committers: Vec<Waiter>, result: &Result<(), ClientError>) {
     for committer in committers {
         // A dropped receiver means that the caller no longer needs the outcome.
-        drop(committer.send(told.clone()));
+        drop(committer.send(result.clone()));
     }
 }

@@ -45,10 +45,10 @@ impl Committer {
     /// # Errors
     /// Returns an error if this member does not own one of the partitions, or other members have since read past its offset; the other
     /// partitions are still committed. Also those of [`Committer::commit`].
-    pub async fn commit_upto(&self, places: &[(&str, PartitionIndex, Offset)]) -> Result<(), ClientError> {
+    pub async fn commit_upto(&self, offsets: &[(&str, PartitionIndex, Offset)]) -> Result<(), ClientError> {
         let mut refused = Ok(());
         let commit = |member: &mut Member| {
-            for &(topic, partition, next) in places {
+            for &(topic, partition, next) in offsets {
                 if let Err(error) = member.commit_upto(&(Arc::from(topic), partition), next) {
                     refused = Err(error);
                 }

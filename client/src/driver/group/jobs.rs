@@ -112,7 +112,7 @@ impl GroupConsumer {
         // The first job of each run from one partition represents the whole run.
         let (mut firsts, mut seen): (Vec<usize>, usize) = (Vec::new(), 0);
         // No job may be dropped in this closure, because dropping one takes the lock.
-        let look = |state: &mut State| {
+        let check = |state: &mut State| {
             if let Err(error) = self.fill(state, &committer, jobs, max) {
                 if jobs.is_empty() {
                     return Some(Err(error));
@@ -128,7 +128,7 @@ impl GroupConsumer {
             seen = jobs.len();
             firsts.iter().any(|&first| jobs[first].standing_in(state) != Standing::Held).then_some(Ok(()))
         };
-        shared.wait_for(look).await
+        shared.wait_for(check).await
     }
 
     /// Adds the jobs that are available now.

@@ -165,19 +165,19 @@ async fn committed(
     attending: &Attending,
     partitions: &[(Partition, Option<Offset>)],
 ) -> Result<BTreeMap<Partition, Offset>, ClientError> {
-    let asked = partitions
+    let requested = partitions
         .iter()
         .map(|((topic, partition), _)| GroupPartition { topic: topic.to_string(), partition: *partition });
     let group = attending.group.clone();
-    let request = CommittedOffsetsRequest { group: group.clone(), partitions: Some(asked.collect()) };
+    let request = CommittedOffsetsRequest { group: group.clone(), partitions: Some(requested.collect()) };
     let (key, timeout) = (attending.consumer.key(), attending.client.shared().request_timeout);
-    let answer: CommittedOffsetsResponse =
+    let response: CommittedOffsetsResponse =
         attending.client.ask_member(key, Api::CommittedOffsets, request, timeout).await?;
-    if answer.error != 0 {
-        let code = GroupErrorCode::from_number(answer.error).unwrap_or(GroupErrorCode::Unavailable);
+    if response.error != 0 {
+        let code = GroupErrorCode::from_number(response.error).unwrap_or(GroupErrorCode::Unavailable);
         return Err(ClientError::Group { group, code });
     }
-    let known = answer.offsets.into_iter().filter(|committed| committed.offset >= Offset::ZERO);
+    let known = response.offsets.into_iter().filter(|committed| committed.offset >= Offset::ZERO);
     Ok(known.map(|known| ((Arc::from(known.topic), known.partition), known.offset)).collect())
 }
 

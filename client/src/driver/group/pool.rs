@@ -109,7 +109,7 @@ impl WorkerPool {
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: Send + 'static,
     {
-        let mut crew = Crew {
+        let mut pool = Crew {
             lines: Lines::new(),
             tasks: JoinSet::new(),
             running: HashMap::new(),
@@ -118,34 +118,34 @@ impl WorkerPool {
         };
         if self.tasks == 0 {
             let message = "a pool has at least one task: give WorkerPool::new 1 or more".to_owned();
-            crew.failure =
+            pool.failure =
                 Some(PoolError::Client(ClientError::Refused { code: ErrorCode::InvalidRequest, message }));
         }
         let (mut stop, mut taken) = (pin!(stop), Vec::new());
-        while crew.failure.is_none() && crew.panic.is_none() {
-            crew.begin(self.tasks, &mut work, Job::standing);
-            let room = self.ahead.max(1).saturating_sub(crew.lines.waiting());
+        while pool.failure.is_none() && pool.panic.is_none() {
+            pool.begin(self.tasks, &mut work, Job::standing);
+            let capacity = self.ahead.max(1).saturating_sub(pool.lines.waiting());
             tokio::select! {
                 biased;
                 _ = &mut stop => break,
-                Some(ended) = crew.tasks.join_next_with_id() => crew.finish(ended),
-                gathered = member.gather(&mut taken, 1, room), if room > 0 => {
-                    crew.failure = gathered.err().map(PoolError::Client);
+                Some(ended) = pool.tasks.join_next_with_id() => pool.finish(ended),
+                gathered = member.gather(&mut taken, 1, capacity), if capacity > 0 => {
+                    pool.failure = gathered.err().map(PoolError::Client);
                 }
             }
             for job in taken.drain(..) {
                 let line = Line { partition: (Arc::clone(&job.topic), job.partition), key: job.key.clone() };
                 job.set_begun(false);
-                crew.lines.push(line, job);
+                pool.lines.push(line, job);
             }
         }
-        self.wind_up(member, crew, work).await
+        self.wind_up(member, pool, work).await
     }
 
     async fn wind_up<F, E>(
         self,
         member: GroupConsumer,
-        mut crew: Crew<E>,
+        mut pool: Crew<E>,
         mut work: impl FnMut(Record) -> F,
     ) -> Result<(), PoolError<E>>
     where
@@ -156,14 +156,14 @@ impl WorkerPool {
         let standing = |job: &Job| if job.is_lost() { Standing::Void } else { Standing::Awaited };
         let drained = async {
             loop {
-                crew.begin(self.tasks, &mut work, standing);
-                let Some(ended) = crew.tasks.join_next_with_id().await else { return };
-                crew.finish(ended);
+                pool.begin(self.tasks, &mut work, standing);
+                let Some(ended) = pool.tasks.join_next_with_id().await else { return };
+                pool.finish(ended);
             }
         };
         // Records still running at the timeout stay uncommitted.
         drop(tokio::time::timeout(Member::time_for_loans(self.stop_within), drained).await);
-        let Crew { lines, tasks, running, failure, panic } = crew;
+        let Crew { lines, tasks, running, failure, panic } = pool;
         drop((tasks, lines));
         let left = self.stop_within.saturating_sub(member.client.shared().now() - stopped_at);
         let left = member.depart(left, Duration::ZERO).await;

@@ -34,7 +34,7 @@ impl Client {
     /// As above.
     pub async fn list_groups(&self, prefix: &str) -> Result<Vec<GroupListing>, ClientError> {
         let request = ListGroupsRequest { prefix: prefix.to_owned() };
-        let error = |answer: &ListGroupsResponse| answer.error;
+        let error = |response: &ListGroupsResponse| response.error;
         Ok(self.ask_with_retries("", Api::ListGroups, request, error).await?.groups)
     }
 
@@ -44,8 +44,8 @@ impl Client {
     /// As above.
     pub async fn describe_group(&self, group: &str) -> Result<DescribeGroupResponse, ClientError> {
         let request = DescribeGroupRequest { group: group.to_owned() };
-        self.ask_with_retries(group, Api::DescribeGroup, request, |answer: &DescribeGroupResponse| {
-            answer.error
+        self.ask_with_retries(group, Api::DescribeGroup, request, |response: &DescribeGroupResponse| {
+            response.error
         })
         .await
     }
@@ -56,7 +56,7 @@ impl Client {
     /// As above.
     pub async fn delete_group(&self, group: &str) -> Result<(), ClientError> {
         let request = DeleteGroupRequest { group: group.to_owned() };
-        self.ask_with_retries(group, Api::DeleteGroup, request, |answer: &GroupResponse| answer.error)
+        self.ask_with_retries(group, Api::DeleteGroup, request, |response: &GroupResponse| response.error)
             .await
             .map(drop)
     }
@@ -67,7 +67,7 @@ impl Client {
     /// As above.
     pub async fn committed_offsets(&self, group: &str) -> Result<Vec<GroupOffset>, ClientError> {
         let request = CommittedOffsetsRequest { group: group.to_owned(), partitions: None };
-        let error = |answer: &CommittedOffsetsResponse| answer.error;
+        let error = |response: &CommittedOffsetsResponse| response.error;
         Ok(self.ask_with_retries(group, Api::CommittedOffsets, request, error).await?.offsets)
     }
 
@@ -82,7 +82,7 @@ impl Client {
         partitions: Vec<GroupPartition>,
     ) -> Result<Vec<GroupOffset>, ClientError> {
         let request = CommittedOffsetsRequest { group: group.to_owned(), partitions: Some(partitions) };
-        let error = |answer: &CommittedOffsetsResponse| answer.error;
+        let error = |response: &CommittedOffsetsResponse| response.error;
         Ok(self.ask_with_retries(group, Api::CommittedOffsets, request, error).await?.offsets)
     }
 
@@ -127,11 +127,11 @@ impl Client {
         let patient_until = began.saturating_add(self.group_patience).min(deadline);
         loop {
             let left = deadline.saturating_sub(shared.now());
-            let answer: A = self.ask_group(None, api, request.clone(), left).await?;
-            let number = error(&answer);
+            let response: A = self.ask_group(None, api, request.clone(), left).await?;
+            let number = error(&response);
             let Some(code) = GroupErrorCode::from_number(number) else {
                 if number == 0 {
-                    return Ok(answer);
+                    return Ok(response);
                 }
                 return Err(ClientError::Protocol { violation: "an error that this client does not know" });
             };
@@ -170,8 +170,8 @@ impl Client {
         Q: Body + fmt::Debug + Send + 'static,
         A: Body,
     {
-        let answer = self.wait_for_answer(member, Box::new(Asked { api, body }), timeout).await?;
-        Ok(frame::decode(&answer)?)
+        let response = self.wait_for_answer(member, Box::new(Asked { api, body }), timeout).await?;
+        Ok(frame::decode(&response)?)
     }
 
     /// The non-generic part of sending a group request, so that it is compiled only once.

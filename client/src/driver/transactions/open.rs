@@ -201,9 +201,9 @@ impl<'a> Transaction<'a> {
         // Offsets usually come last, so send the records in parallel.
         self.outbox.send_modify(Outbox::hurry);
         let is_member = !commit.from.member.is_empty();
-        let mut unanswered = Unanswered(Some(&self.outbox));
+        let mut guard = Unanswered(Some(&self.outbox));
         let added = self.producer.line.commit_offsets(self.producer.holder, commit).await;
-        unanswered.0 = None;
+        guard.0 = None;
         self.note(if is_member { added.map_err(ClientError::for_member) } else { added })
     }
 

@@ -66,8 +66,8 @@ impl Client {
         let (body, payload) =
             (AbortTransactionRequest { id: id.to_owned() }, target.map(|it| it.encode().into()));
         let question = Box::new(Loaded { api: Api::AbortTransaction, body, payload });
-        let answer = self.wait_for_answer(None, question, self.shared().request_timeout).await?;
-        let TransactionResponse { error, message, .. } = frame::decode(&answer)?;
+        let response = self.wait_for_answer(None, question, self.shared().request_timeout).await?;
+        let TransactionResponse { error, message, .. } = frame::decode(&response)?;
         check(id, error, message)
     }
 
@@ -79,9 +79,12 @@ impl Client {
         let mut attempts = self.attempts_to_ask();
         loop {
             let question = Box::new(Asked { api: Api::ListTransactions, body: request.clone() });
-            let answer = self.wait_for_answer(None, question, self.shared().request_timeout).await;
-            let answer = answer.and_then(|answer| Ok(frame::decode::<ListTransactionsResponse>(&answer)?));
-            match answer.and_then(|answer| check(id, answer.error, None).map(|()| answer.transactions)) {
+            let response = self.wait_for_answer(None, question, self.shared().request_timeout).await;
+            let response =
+                response.and_then(|response| Ok(frame::decode::<ListTransactionsResponse>(&response)?));
+            match response
+                .and_then(|response| check(id, response.error, None).map(|()| response.transactions))
+            {
                 Ok(transactions) => return Ok(transactions),
                 Err(error) => attempts.after(error).await?,
             }

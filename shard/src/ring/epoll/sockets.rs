@@ -84,9 +84,9 @@ fn attempt_once(operation: &mut Operation, lent: &mut [u8]) -> Attempt {
     }
 }
 
-/// Converts the result of a receive. A receive that fills less than `room` has drained the socket.
-fn received(count: Result<usize, Errno>, room: usize) -> Attempt {
-    ended(count, count.is_ok_and(|count| count < room))
+/// Converts the result of a receive. A receive that fills less than `capacity` has drained the socket.
+fn received(count: Result<usize, Errno>, capacity: usize) -> Attempt {
+    ended(count, count.is_ok_and(|count| count < capacity))
 }
 
 fn ended(outcome: Result<usize, Errno>, emptied: bool) -> Attempt {

@@ -72,15 +72,15 @@ impl Watched {
 
     /// Returns whether a read from `descriptor` may find data.
     pub(super) fn is_readable(&self, descriptor: RawFd, owner: Owner) -> bool {
-        let place = self.places.get(number(descriptor));
-        place.is_some_and(|place| place.owner == Some(owner) && place.is_readable)
+        let entry = self.places.get(number(descriptor));
+        entry.is_some_and(|entry| entry.owner == Some(owner) && entry.is_readable)
     }
 
     /// Records that `owner` has read everything available on `descriptor`.
     pub(super) fn emptied(&mut self, descriptor: RawFd, owner: Owner) {
-        let place = self.places.get_mut(number(descriptor));
-        if let Some(place) = place.filter(|place| place.owner == Some(owner)) {
-            place.is_readable = place.has_ended;
+        let entry = self.places.get_mut(number(descriptor));
+        if let Some(entry) = entry.filter(|entry| entry.owner == Some(owner)) {
+            entry.is_readable = entry.has_ended;
         }
     }
 
@@ -97,10 +97,10 @@ impl Watched {
         if self.places.len() <= number {
             self.places.resize(number + 1, Place::default());
         }
-        let place = &mut self.places[number];
-        if place.owner != Some(owner) {
-            let serial = place.serial.wrapping_add(1);
-            *place = Place { serial, ..Place::default() };
+        let entry = &mut self.places[number];
+        if entry.owner != Some(owner) {
+            let serial = entry.serial.wrapping_add(1);
+            *entry = Place { serial, ..Place::default() };
             let data = EventData::new_u64(u64::from(serial) << 32 | number as u64);
             // Both add and modify report existing readiness immediately.
             match epoll::add(&self.epoll, borrow(descriptor), data, INTEREST) {
@@ -108,44 +108,44 @@ impl Watched {
                 Err(Errno::EXIST) => epoll::modify(&self.epoll, borrow(descriptor), data, INTEREST)?,
                 added => added?,
             }
-            place.owner = Some(owner);
+            entry.owner = Some(owner);
         }
         match side {
-            Side::In => place.reader = Some(operation),
-            Side::Out => place.writer = Some(operation),
+            Side::In => entry.reader = Some(operation),
+            Side::Out => entry.writer = Some(operation),
         }
         Ok(())
     }
 
     /// Removes `operation` as a waiter on `descriptor`.
     pub(super) fn forget(&mut self, operation: OperationId, descriptor: RawFd) {
-        let Some(place) = self.places.get_mut(number(descriptor)) else { return };
-        for waiting in [&mut place.reader, &mut place.writer] {
+        let Some(entry) = self.places.get_mut(number(descriptor)) else { return };
+        for waiting in [&mut entry.reader, &mut entry.writer] {
             waiting.take_if(|waiting| *waiting == operation);
         }
     }
 
     /// Records that `descriptor` is changing its owner or being closed.
     pub(super) fn disown(&mut self, descriptor: RawFd) {
-        if let Some(place) = self.places.get_mut(number(descriptor)) {
-            place.owner = None;
+        if let Some(entry) = self.places.get_mut(number(descriptor)) {
+            entry.owner = None;
         }
     }
 
     /// Handles an epoll event. Returns the operations that no longer need to wait.
     pub(super) fn handle(&mut self, event: &Event) -> [Option<OperationId>; 2] {
         let (data, flags) = (event.data.u64(), event.flags);
-        let place =
-            usize::try_from(data & u64::from(u32::MAX)).ok().and_then(|place| self.places.get_mut(place));
-        let Some(place) = place.filter(|place| u64::from(place.serial) == data >> 32) else {
+        let entry =
+            usize::try_from(data & u64::from(u32::MAX)).ok().and_then(|entry| self.places.get_mut(entry));
+        let Some(entry) = entry.filter(|entry| u64::from(entry.serial) == data >> 32) else {
             return [None; 2];
         };
-        place.has_ended |= flags.intersects(BROKEN | EventFlags::RDHUP);
-        let is_readable = flags.intersects(EventFlags::IN) || place.has_ended;
-        place.is_readable |= is_readable;
+        entry.has_ended |= flags.intersects(BROKEN | EventFlags::RDHUP);
+        let is_readable = flags.intersects(EventFlags::IN) || entry.has_ended;
+        entry.is_readable |= is_readable;
         [
-            if is_readable { place.reader.take() } else { None },
-            if flags.intersects(EventFlags::OUT | BROKEN) { place.writer.take() } else { None },
+            if is_readable { entry.reader.take() } else { None },
+            if flags.intersects(EventFlags::OUT | BROKEN) { entry.writer.take() } else { None },
         ]
     }
 }

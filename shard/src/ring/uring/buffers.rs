@@ -73,10 +73,10 @@ impl ReceiveBuffers {
     /// Lets the kernel pick `buffer` again.
     pub(super) fn give_back(&mut self, buffer: u16) {
         let start = self.buffer(buffer);
-        let place = usize::from(self.tail & (self.count - 1));
+        let index = usize::from(self.tail & (self.count - 1));
         let descriptors = self.memory.cast::<BufRingEntry>();
         // SAFETY: the index is below `count`, so the entry lies within the allocation.
-        let descriptor = unsafe { descriptors.add(place) };
+        let descriptor = unsafe { descriptors.add(index) };
         // SAFETY: the entry is initialised and not aliased. The kernel reads it only once the tail has passed it.
         let descriptor = unsafe { &mut *descriptor };
         descriptor.set_addr(start.addr() as u64);

@@ -88,16 +88,16 @@ impl Streams {
 
     /// Creates a stream for a fetch that ended where `window` begins. Returns `None` if the stream cannot be kept.
     pub(super) fn insert(&mut self, request: &ReadRequest, mut window: Window) -> Option<StreamId> {
-        let place = (request.segment(), window.expected());
-        if let Some(&there) = self.places.get(&place) {
-            let stream = &self.streams[&there];
+        let key = (request.segment(), window.expected());
+        if let Some(&existing) = self.places.get(&key) {
+            let stream = &self.streams[&existing];
             if stream.is_of(request) {
-                return Some(there);
+                return Some(existing);
             }
             if stream.is_reading() {
                 return None;
             }
-            self.remove(there);
+            self.remove(existing);
         }
         if STREAM_BYTES + window.buffer_bytes() > self.bytes_max {
             window.empty();
@@ -108,7 +108,7 @@ impl Streams {
         self.made += 1;
         let id = StreamId(self.made);
         let stream = Stream {
-            segment: place.0,
+            segment: key.0,
             extent: request.extent,
             truncations: request.truncations,
             window,
@@ -118,7 +118,7 @@ impl Streams {
         };
         self.bytes += stream.charge();
         self.streams.insert(id, stream);
-        self.places.insert(place, id);
+        self.places.insert(key, id);
         self.recency.touch(id);
         Some(id)
     }

@@ -134,8 +134,8 @@ impl IndexFiles {
         while self.under_way.len() < LOADS_MAX {
             // One load per segment at a time: a void one may still be in flight.
             let is_free = |segment: &SegmentId| self.under_way.values().all(|load| load.segment != *segment);
-            let Some(place) = self.queue.iter().position(is_free) else { return };
-            let Some(segment) = self.queue.remove(place) else { return };
+            let Some(position) = self.queue.iter().position(is_free) else { return };
+            let Some(segment) = self.queue.remove(position) else { return };
             let unused = |number: &LoadNumber| !self.under_way.contains_key(number);
             let number = (0..).map(LoadNumber).find(unused).expect("few are under way");
             self.under_way

@@ -138,7 +138,10 @@ impl Known {
     fn last_entry(&self, position_in: impl Fn(&Index) -> u64) -> Option<IndexEntry> {
         let entries = [&self.learned, self.scanned.index()].into_iter().filter_map(|index| {
             let (entries, position) = (index.entries(), position_in(index));
-            entries.binary_search_by_key(&position, |entry| entry.position).ok().map(|place| entries[place])
+            entries
+                .binary_search_by_key(&position, |entry| entry.position)
+                .ok()
+                .map(|entry_index| entries[entry_index])
         });
         entries.max_by_key(|entry| entry.position)
     }
@@ -163,15 +166,15 @@ mod tests {
     }
 
     /// The header of one of many batches of one record each.
-    fn header(place: u32) -> BatchHeader {
+    fn header(entry_index: u32) -> BatchHeader {
         let mut builder = BatchBuilder::new(Codec::None);
-        builder.append(TimestampMs(place.into()), None, None, &[]);
+        builder.append(TimestampMs(entry_index.into()), None, None, &[]);
         let header = BatchHeader::parse(&builder.finish().unwrap()).unwrap();
-        BatchHeader { base_offset: Offset(place.into()), length: BATCH_BYTES, ..header }
+        BatchHeader { base_offset: Offset(entry_index.into()), length: BATCH_BYTES, ..header }
     }
 
-    fn position(place: u32) -> u64 {
-        u64::from(place * BATCH_BYTES)
+    fn position(entry_index: u32) -> u64 {
+        u64::from(entry_index * BATCH_BYTES)
     }
 
     #[test]
@@ -179,8 +182,8 @@ mod tests {
         let mut known = Known::default();
         known.note(&header(1), position(1));
         assert_eq!(known.entry_for(Offset(9)), None, "there may be anything before it");
-        for place in [0, 1, 0, 1, 2, 4] {
-            known.note(&header(place), position(place));
+        for entry_index in [0, 1, 0, 1, 2, 4] {
+            known.note(&header(entry_index), position(entry_index));
         }
         let entry = known.entry_for(Offset(9)).unwrap();
         assert_eq!((entry.base, entry.position), (Offset(2), position(2)));
@@ -191,12 +194,12 @@ mod tests {
     #[test]
     fn what_a_settle_job_left_is_not_gathered_again() {
         let mut learned = IndexBuilder::new();
-        (0..100).for_each(|place| learned.append(&header(place), position(place)));
+        (0..100).for_each(|entry_index| learned.append(&header(entry_index), position(entry_index)));
         let entries = learned.index().entries().len();
         let mut indexes = Indexes::new(1_000);
         indexes.learn(segment(0), learned.index().clone());
         let mut known = indexes.take(segment(0));
-        (0..100).for_each(|place| known.note(&header(place), position(place)));
+        (0..100).for_each(|entry_index| known.note(&header(entry_index), position(entry_index)));
         assert_eq!(known.charge(), 1 + entries);
         assert_eq!(known.entry_for(Offset(99)).unwrap().position, position(98));
     }
@@ -206,7 +209,7 @@ mod tests {
         let mut indexes = Indexes::new(100);
         for base in 0..20 {
             let mut known = indexes.take(segment(base));
-            (0..20).for_each(|place| known.note(&header(place), position(place)));
+            (0..20).for_each(|entry_index| known.note(&header(entry_index), position(entry_index)));
             indexes.put(segment(base), known);
             let first = indexes.take(segment(0));
             indexes.put(segment(0), first);

@@ -170,10 +170,10 @@ impl Job {
         &mut self,
         known: &mut Known,
         batch_bytes_max: usize,
-        mut judge: impl FnMut(ScannedBatch, &[u8]) -> Verdict,
+        mut visit: impl FnMut(ScannedBatch, &[u8]) -> Verdict,
     ) -> Look {
         loop {
-            let look = self.look_at_sound(known, batch_bytes_max, &mut judge);
+            let look = self.look_at_sound(known, batch_bytes_max, &mut visit);
             // Prefer the index file, which leads past the damage without scanning everything after it.
             let is_index_known = self.was_index_sought || !known.may_lead_past_damage();
             let behind = match look {

@@ -346,16 +346,16 @@ impl Reading {
     }
 
     fn finish(&mut self, job: Job, result: Result<ReadResult, ReadError>) {
-        let is_going_on = matches!(&result, Ok(ReadResult::Batches(batches)) if !batches.is_empty())
+        let has_more = matches!(&result, Ok(ReadResult::Batches(batches)) if !batches.is_empty())
             && job.window.expected() < job.request.extent.end;
         self.done.push_back(job.request.done(result));
         let stream = match job.stream {
-            Some(stream) if is_going_on => self.streams.advance(stream, job.window),
+            Some(stream) if has_more => self.streams.advance(stream, job.window),
             Some(stream) => {
                 self.streams.remove(stream);
                 None
             }
-            None if is_going_on => self.streams.insert(&job.request, job.window),
+            None if has_more => self.streams.insert(&job.request, job.window),
             None => None,
         };
         let read_bytes = self.config.read_bytes.min(job.request.piece_bytes_max);

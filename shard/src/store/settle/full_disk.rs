@@ -14,8 +14,8 @@ impl Store {
 
     /// Returns whether flushing everything would release log files and take no more than `bytes_max`.
     pub(in crate::store) fn gives_log_files_for(&self, bytes_max: u64) -> bool {
-        let goes = self.commit.first_file_from(self.commit.mark().next()) > self.settling.floor_file;
+        let frees_files = self.commit.first_file_from(self.commit.mark().next()) > self.settling.floor_file;
         let unsettled = || self.partitions().flat_map(Partition::unsettled);
-        goes && unsettled().map(|batch| batch.bytes.len() as u64).sum::<u64>() <= bytes_max
+        frees_files && unsettled().map(|batch| batch.bytes.len() as u64).sum::<u64>() <= bytes_max
     }
 }

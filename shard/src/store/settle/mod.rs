@@ -223,8 +223,8 @@ impl Store {
             }
         }
         for _ in 0..PARTITIONS_PER_TURN {
-            let has_room = self.settling.jobs.iter().any(Option::is_none);
-            if !has_room || self.settling.retry_at.is_some() {
+            let has_free_job = self.settling.jobs.iter().any(Option::is_none);
+            if !has_free_job || self.settling.retry_at.is_some() {
                 break;
             }
             let Some(id) = self.settling.queue.pop_front() else { break };

@@ -14,24 +14,24 @@ impl Store {
     /// Handles a job whose open segment is unreadable or missing: its batches go into a new segment.
     pub(super) fn go_on_elsewhere<M>(
         &mut self,
-        place: usize,
+        index: usize,
         is_stale: bool,
         error: FileError,
         effects: &mut Effects<M>,
     ) {
-        let Some(Running { job, .. }) = &self.settling.jobs[place] else { return };
+        let Some(Running { job, .. }) = &self.settling.jobs[index] else { return };
         let (id, path, is_there) = (job.partition(), job.path(), job.is_reading());
         self.settling.queue.push_front(id);
-        self.give_up_job(place, effects);
+        self.give_up_job(index, effects);
         let is_open = self.partition(id).is_some_and(|partition| partition.segments().open().is_some());
-        let is_its = is_open && !is_stale;
-        if is_its {
+        let is_affected = is_open && !is_stale;
+        if is_affected {
             self.close_open_segment(id);
         }
         if is_there {
             let problem = format!("its last block cannot be read: {error}; it grows no more");
             self.note_fault(id, path, problem);
-        } else if is_its {
+        } else if is_affected {
             self.note_lost(id, path, &error.to_string());
         }
     }

@@ -72,9 +72,9 @@ impl Store {
             .partitions()
             .filter(|partition| {
                 let has_unsettled = partition.unsettled().next().is_some();
-                let rests_far_back = partition.needed_place().is_some_and(|place| place < renewed_before);
-                let is_untold = partition.is_unproven() && partition.state_place() < Some(renewed_before);
-                has_unsettled || rests_far_back && releases_files || is_untold
+                let needs_old_entries = partition.needed_place().is_some_and(|place| place < renewed_before);
+                let is_unlogged = partition.is_unproven() && partition.state_place() < Some(renewed_before);
+                has_unsettled || needs_old_entries && releases_files || is_unlogged
             })
             .map(|partition| partition.id())
             .collect();

@@ -60,7 +60,7 @@ impl Linking {
         self.links.iter().filter(move |_| self.partition == partition).map(|link| link.extent.name())
     }
 
-    pub(super) fn start_step<M>(&mut self, place: usize, effects: &mut Effects<M>) {
+    pub(super) fn start_step<M>(&mut self, job_index: usize, effects: &mut Effects<M>) {
         if core::mem::replace(&mut self.is_under_way, true) {
             return;
         }
@@ -74,7 +74,7 @@ impl Linking {
             Step::Count => FileOperation::Status { path: self.path(0) },
             Step::SyncDirectory => FileOperation::SyncDirectory { path: directory },
         };
-        effects.push(Effect::File { token: StoreToken::Linking(place as u64).encode(), operation });
+        effects.push(Effect::File { token: StoreToken::Linking(job_index as u64).encode(), operation });
     }
 
     fn path(&self, link: usize) -> String {
@@ -130,10 +130,10 @@ impl Store {
     pub(in crate::store) fn handle_linking_step(
         &mut self,
         now: Now,
-        place: u64,
+        job_index: u64,
         result: Result<FileOutcome, FileError>,
     ) -> Result<(), String> {
-        let slot = &mut self.sharing.linkings[usize::try_from(place).expect("they have small numbers")];
+        let slot = &mut self.sharing.linkings[usize::try_from(job_index).expect("they have small numbers")];
         let mut linking = slot.take().expect("a step belongs to names");
         let is_sync = matches!(linking.step, Step::SyncParent | Step::SyncDirectory);
         let (id, path) = (linking.partition, linking.path(0));

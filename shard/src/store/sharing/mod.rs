@@ -190,9 +190,9 @@ impl Store {
         if let Some(listing) = self.sharing.listings.front_mut() {
             listing.start_step(effects);
         }
-        for (place, linking) in self.sharing.linkings.iter_mut().enumerate() {
+        for (index, linking) in self.sharing.linkings.iter_mut().enumerate() {
             if let Some(linking) = linking {
-                linking.start_step(place, effects);
+                linking.start_step(index, effects);
             }
         }
     }

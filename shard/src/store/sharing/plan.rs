@@ -69,8 +69,8 @@ impl Store {
 
     /// Plans the log files that end at or before `upto`, and queues the table writes of those to be linked.
     pub(in crate::store) fn plan_files(&mut self, upto: Sequence) {
-        for place in 0..self.sharing.files.len() {
-            let file = &self.sharing.files[place];
+        for index in 0..self.sharing.files.len() {
+            let file = &self.sharing.files[index];
             if file.parts.is_some() || file.last > upto || !self.is_complete(file) {
                 continue;
             }
@@ -83,7 +83,7 @@ impl Store {
                 }
                 None => parts.clear(),
             }
-            self.sharing.files[place].parts = Some(parts);
+            self.sharing.files[index].parts = Some(parts);
         }
     }
 
@@ -150,8 +150,8 @@ impl Store {
     fn part_of(&self, here: &Resident, file: &LogFile, config: &SharingConfig) -> Option<Planned> {
         let Resident { partition, limits, .. } = here;
         // The rest of the file lives as long as this part does. A compacted partition would rewrite the part anyway.
-        let can = limits.lifetime_ms() <= file.lifetime_ms && limits.compaction.is_none();
-        if !can || partition.is_damaged() || partition.id() == PartitionId::METADATA {
+        let is_eligible = limits.lifetime_ms() <= file.lifetime_ms && limits.compaction.is_none();
+        if !is_eligible || partition.is_damaged() || partition.id() == PartitionId::METADATA {
             return None;
         }
         let run: Vec<&TailBatch> = self.run_in(partition, file).collect();

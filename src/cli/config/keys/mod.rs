@@ -521,7 +521,7 @@ pub(in crate::cli) fn parse_heartbeat_interval(text: &str) -> Result<Duration, S
     /// With a shorter interval, clients would do little but send heartbeats.
     const INTERVAL_MIN: Duration = Duration::from_millis(100);
     match parse_duration(text)? {
-        often if often < INTERVAL_MIN => Err("expected 100ms or more".to_owned()),
+        interval if interval < INTERVAL_MIN => Err("expected 100ms or more".to_owned()),
         every => Ok(every),
     }
 }

@@ -55,8 +55,8 @@ fn header(name: &str, bytes: u64, modified_seconds: u64) -> io::Result<[u8; BLOC
     Ok(block)
 }
 
-fn put(block: &mut [u8], place: usize, text: &str) {
-    block[place..place + text.len()].copy_from_slice(text.as_bytes());
+fn put(block: &mut [u8], position: usize, text: &str) {
+    block[position..position + text.len()].copy_from_slice(text.as_bytes());
 }
 
 #[cfg(test)]

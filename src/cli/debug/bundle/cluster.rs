@@ -42,8 +42,8 @@ pub(super) async fn gather(contents: &mut Contents, client: &Client, patience: D
     );
     contents.append(topics);
     contents.append(groups);
-    let transactions = transactions.map(|told| TransactionsDocument {
-        transactions: told.into_iter().map(TransactionDocument::new).collect(),
+    let transactions = transactions.map(|response| TransactionsDocument {
+        transactions: response.into_iter().map(TransactionDocument::new).collect(),
     });
     contents.add(
         "transactions.json",
@@ -57,7 +57,7 @@ pub(super) async fn gather(contents: &mut Contents, client: &Client, patience: D
         "access control lists",
         acls.map(AclsDocument::new).map_err(Failure::from),
     );
-    let quotas = quotas.map(|told| QuotasDocument::new(&told.quotas));
+    let quotas = quotas.map(|response| QuotasDocument::new(&response.quotas));
     contents.add("quotas.json", "client quotas", quotas.map_err(Failure::from));
 }
 
@@ -123,16 +123,16 @@ async fn groups(client: &Client, patience: Duration) -> Contents {
     };
     let names =
         listed.into_iter().map(|listing| (listing.group.clone(), (client.clone(), listing.group))).collect();
-    let looks =
+    let statuses =
         ask_each(
             names,
             patience,
             |(client, name): (Client, String)| async move { look(&client, &name).await },
         );
-    let looks = answered(&mut contents, "groups", looks.await);
-    let documents = looks.values().map(|standing| {
-        let explanation = ExplanationDocument::new(standing, explain(standing, now()));
-        json!({ "description": GroupDocument::new(standing), "explanation": explanation })
+    let statuses = answered(&mut contents, "groups", statuses.await);
+    let documents = statuses.values().map(|status| {
+        let explanation = ExplanationDocument::new(status, explain(status, now()));
+        json!({ "description": GroupDocument::new(status), "explanation": explanation })
     });
     let document = json!({ "groups": documents.collect::<Vec<Value>>() });
     contents.add(FILE, "consumer groups with their members and lag, explained", Ok(document));
@@ -140,43 +140,39 @@ async fn groups(client: &Client, patience: Duration) -> Contents {
 }
 
 /// Runs `ask` for each item with bounded concurrency, within `patience` in total.
-async fn ask_each<Q, T, F>(
-    questions: Vec<(String, Q)>,
-    patience: Duration,
-    ask: impl Fn(Q) -> F,
-) -> Answers<T>
+async fn ask_each<Q, T, F>(queries: Vec<(String, Q)>, patience: Duration, ask: impl Fn(Q) -> F) -> Answers<T>
 where
     T: Send + 'static,
     F: Future<Output = Result<T, ClientError>> + Send + 'static,
 {
     let began = instant();
-    let (mut answers, mut asking) = (Answers::new(), JoinSet::new());
-    let count = questions.len();
-    for (place, (name, question)) in questions.into_iter().enumerate() {
-        if asking.len() >= QUESTIONS_MAX {
-            answers.extend(asking.join_next().await.and_then(Result::ok));
+    let (mut results, mut in_flight) = (Answers::new(), JoinSet::new());
+    let count = queries.len();
+    for (position, (name, query)) in queries.into_iter().enumerate() {
+        if in_flight.len() >= QUESTIONS_MAX {
+            results.extend(in_flight.join_next().await.and_then(Result::ok));
         }
         let left = patience.saturating_sub(instant().saturating_duration_since(began));
-        answers.insert(name.clone(), (!left.is_zero()).then(|| Err(no_answer())));
+        results.insert(name.clone(), (!left.is_zero()).then(|| Err(no_answer())));
         if !left.is_zero() {
-            let answer = within(time_for(count - place, left, patience), ask(question));
-            asking.spawn(async move { (name, Some(answer.await)) });
+            let result = within(time_for(count - position, left, patience), ask(query));
+            in_flight.spawn(async move { (name, Some(result.await)) });
         }
     }
-    answers.extend(asking.join_all().await);
-    answers
+    results.extend(in_flight.join_all().await);
+    results
 }
 
 /// Returns the timeout of the next request, given the number remaining. The last requests block no others, so they get all the time left.
-fn time_for(questions: usize, left: Duration, patience: Duration) -> Duration {
-    if questions > QUESTIONS_MAX { left.min(patience / TURNS) } else { left }
+fn time_for(queries: usize, left: Duration, patience: Duration) -> Duration {
+    if queries > QUESTIONS_MAX { left.min(patience / TURNS) } else { left }
 }
 
 async fn within<T>(
     patience: Duration,
-    answer: impl Future<Output = Result<T, ClientError>>,
+    result: impl Future<Output = Result<T, ClientError>>,
 ) -> Result<T, ClientError> {
-    tokio::time::timeout(patience, answer).await.unwrap_or_else(|_| Err(no_answer()))
+    tokio::time::timeout(patience, result).await.unwrap_or_else(|_| Err(no_answer()))
 }
 
 fn no_answer() -> ClientError {
@@ -189,13 +185,13 @@ fn untold() -> ClientError {
 }
 
 /// Returns the successful responses. Records the failures as missing, one line per error code.
-fn answered<T>(contents: &mut Contents, what: &str, answers: Answers<T>) -> BTreeMap<String, T> {
+fn answered<T>(contents: &mut Contents, what: &str, results: Answers<T>) -> BTreeMap<String, T> {
     let mut found = BTreeMap::new();
     let mut failed: BTreeMap<Option<&str>, (Vec<String>, Option<ClientError>)> = BTreeMap::new();
-    for (name, answer) in answers {
-        let error = match answer {
-            Some(Ok(answer)) => {
-                found.insert(name, answer);
+    for (name, result) in results {
+        let error = match result {
+            Some(Ok(result)) => {
+                found.insert(name, result);
                 continue;
             }
             Some(Err(error)) => Some(error),
@@ -222,40 +218,40 @@ mod tests {
 
     #[tokio::test]
     async fn what_fails_is_missing_in_one_line_and_costs_no_other_answer() {
-        let questions = (0..100).map(|number| (format!("t{number:02}"), number)).collect();
+        let queries = (0..100).map(|number| (format!("t{number:02}"), number)).collect();
         let ask = |number: u32| async move {
             let refused = ClientError::Refused { code: ErrorCode::InvalidRequest, message: "no".to_owned() };
             if number < 7 { Err(refused) } else { Ok(number) }
         };
         let mut contents = Contents::default();
         let found =
-            answered(&mut contents, "topics", ask_each(questions, Duration::from_secs(3_600), ask).await);
+            answered(&mut contents, "topics", ask_each(queries, Duration::from_secs(3_600), ask).await);
         assert_eq!((found.len(), found["t99"], contents.missing.len()), (93, 99, 1));
         assert_eq!(contents.missing[0].what, r#"topics "t00", "t01", "t02", "t03", "t04" and 2 more"#);
     }
 
     #[tokio::test]
     async fn who_never_answers_is_given_up() {
-        let questions = (0..100).map(|number| (format!("t{number}"), ())).collect();
-        let answers: Answers<()> =
-            ask_each(questions, Duration::from_millis(1), |()| std::future::pending()).await;
-        assert_eq!(answers.values().filter(|answer| !matches!(answer, Some(Ok(())))).count(), 100);
+        let queries = (0..100).map(|number| (format!("t{number}"), ())).collect();
+        let results: Answers<()> =
+            ask_each(queries, Duration::from_millis(1), |()| std::future::pending()).await;
+        assert_eq!(results.values().filter(|result| !matches!(result, Some(Ok(())))).count(), 100);
     }
 
     #[test]
     fn a_question_that_others_wait_for_has_little_time() {
-        let time = |questions, left| {
-            time_for(questions, Duration::from_millis(left), Duration::from_secs(5)).as_millis()
+        let time = |queries, left| {
+            time_for(queries, Duration::from_millis(left), Duration::from_secs(5)).as_millis()
         };
         assert_eq!([time(33, 4000), time(33, 300), time(32, 4000)], [1000, 300, 4000]);
     }
 
     #[tokio::test]
     async fn what_was_not_asked_is_not_said_to_have_timed_out() {
-        let answers =
+        let results =
             ask_each(vec![("t".to_owned(), ())], Duration::ZERO, |()| std::future::ready(Ok(()))).await;
         let mut contents = Contents::default();
-        assert!(answered(&mut contents, "topics", answers).is_empty());
+        assert!(answered(&mut contents, "topics", results).is_empty());
         assert!(contents.missing[0].why.starts_with("not asked"));
     }
 }

@@ -92,9 +92,9 @@ pub(super) fn run(arguments: &BundleArguments, format: Format) -> Result<(), Fai
     }
     // Resolved once for all nodes, because the password may come from stdin.
     let security = arguments.broker.security()?;
-    let patience = arguments.broker.timeout.unwrap_or(PATIENCE_DEFAULT);
-    let mut contents = ask(&arguments.broker, &security, patience)?;
-    host::gather(&mut contents, arguments.config.as_deref(), arguments.data_dir.as_deref(), patience);
+    let step_timeout = arguments.broker.timeout.unwrap_or(PATIENCE_DEFAULT);
+    let mut contents = ask(&arguments.broker, &security, step_timeout)?;
+    host::gather(&mut contents, arguments.config.as_deref(), arguments.data_dir.as_deref(), step_timeout);
     let bytes = save(&path, &contents, made_at).map_err(|error| cannot_write(&path, &error))?;
     let path = path.to_string_lossy();
     match format {
@@ -106,14 +106,14 @@ pub(super) fn run(arguments: &BundleArguments, format: Format) -> Result<(), Fai
 }
 
 /// Collects the information that brokers provide.
-fn ask(broker: &BrokerArguments, security: &Security, patience: Duration) -> Result<Contents, Failure> {
+fn ask(broker: &BrokerArguments, security: &Security, step_timeout: Duration) -> Result<Contents, Failure> {
     check_descriptors()?;
     let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| ClientError::Environment { reason: error.to_string() })?;
     let mut contents = Contents::default();
     runtime.block_on(async {
-        match nodes::gather(&mut contents, &broker.broker, security, patience).await {
-            Some(client) => cluster::gather(&mut contents, &client, patience).await,
+        match nodes::gather(&mut contents, &broker.broker, security, step_timeout).await {
+            Some(client) => cluster::gather(&mut contents, &client, step_timeout).await,
             None => contents.lack(
                 "topics, groups, transactions, users, permissions and quotas",
                 "no node could be asked",

@@ -52,15 +52,15 @@ pub(super) async fn gather(
         .map(|address| (format!("the node at {address}"), address.to_owned()));
     let mut visits = visit_all(contents, named.collect(), security, patience).await;
 
-    let answered: BTreeSet<NodeId> = visits.iter().filter_map(|(_, visit)| visit.node()).collect();
+    let responded: BTreeSet<NodeId> = visits.iter().filter_map(|(_, visit)| visit.node()).collect();
     let known = visits.iter().flat_map(|(_, visit)| &visit.others);
     let others: BTreeMap<NodeId, String> = known
-        .filter(|(node, _)| !answered.contains(node))
+        .filter(|(node, _)| !responded.contains(node))
         .map(|(node, at)| (*node, without_login(&at.to_string()).to_owned()))
         .collect();
     let members = visits.iter().flat_map(|(_, visit)| &visit.cluster).flat_map(|cluster| &cluster.nodes);
     let members: BTreeSet<NodeId> = members.map(|member| member.node).collect();
-    for node in members.iter().filter(|node| !answered.contains(node) && !others.contains_key(node)) {
+    for node in members.iter().filter(|node| !responded.contains(node) && !others.contains_key(node)) {
         let why = "no other node knows its client address; if it runs, add its address to --broker";
         contents.lack(&format!("node {node}"), why);
     }
@@ -95,12 +95,12 @@ async fn visit_all(
     patience: Duration,
 ) -> Vec<(String, Visit)> {
     let mut visiting = JoinSet::new();
-    for (place, (what, address)) in nodes.into_iter().enumerate() {
+    for (position, (what, address)) in nodes.into_iter().enumerate() {
         let security = security.clone();
-        visiting.spawn(async move { (place, what, Visit::pay(&address, security, patience).await) });
+        visiting.spawn(async move { (position, what, Visit::pay(&address, security, patience).await) });
     }
     let mut outcomes = visiting.join_all().await;
-    outcomes.sort_by_key(|(place, ..)| *place);
+    outcomes.sort_by_key(|(position, ..)| *position);
     let mut visits = Vec::new();
     for (_, what, outcome) in outcomes {
         match outcome {
@@ -156,10 +156,10 @@ fn without_keys(mut told: HotResponse) -> HotResponse {
 /// Returns the response, or records the error as a gap. A request that an older node does not support is not a gap.
 fn told<T>(
     what: &'static str,
-    answer: Result<T, ClientError>,
+    result: Result<T, ClientError>,
     gaps: &mut Vec<(&'static str, Failure)>,
 ) -> Option<T> {
-    if_known(answer).unwrap_or_else(|error| {
+    if_known(result).unwrap_or_else(|error| {
         gaps.push((what, error.into()));
         None
     })
@@ -176,10 +176,10 @@ fn add(contents: &mut Contents, Report { stats, health, info, gaps }: Report, se
 
 /// Returns the directory for a node's files, or `None` if the node was already added under another address.
 fn folder(cluster: [u8; 16], node: NodeId, seen: &mut Seen) -> Option<String> {
-    let namesakes = seen.iter().filter(|(_, other)| *other == node).count();
-    seen.insert((cluster, node)).then(|| match namesakes {
+    let same_id_count = seen.iter().filter(|(_, other)| *other == node).count();
+    seen.insert((cluster, node)).then(|| match same_id_count {
         0 => format!("nodes/{node}"),
-        _ => format!("nodes/{node}-{}", namesakes + 1),
+        _ => format!("nodes/{node}-{}", same_id_count + 1),
     })
 }
 

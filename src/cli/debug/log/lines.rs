@@ -83,9 +83,9 @@ impl GroupLine {
 
     /// Returns a description of the damage, if the group is damaged.
     pub(super) fn reason(&self) -> Option<String> {
-        let rotten = self.entries.iter().position(|entry| !entry.crc_ok);
-        let rotten = rotten.map(|which| format!("the CRC of entry {which} does not match"));
-        let reason = self.damage.clone().or(rotten)?;
+        let corrupt = self.entries.iter().position(|entry| !entry.crc_ok);
+        let corrupt = corrupt.map(|which| format!("the CRC of entry {which} does not match"));
+        let reason = self.damage.clone().or(corrupt)?;
         Some(format!("group {}: {reason}", self.sequence))
     }
 }

@@ -27,23 +27,23 @@ pub(super) fn spread(nodes: &[Racked<'_>], partitions: Vec<Partition>) -> Vec<Pa
     };
     let is_usable = |node: &NodeId| nodes.iter().any(|(other, _)| other == node);
     let movable =
-        (0..partitions.len()).filter(|&place| partitions[place].nodes.iter().all(is_usable)).collect();
+        (0..partitions.len()).filter(|&index| partitions[index].nodes.iter().all(is_usable)).collect();
     let mut cluster =
         Cluster { nodes, weights: partitions.iter().map(weight).collect(), movable, partitions };
     cluster.part_racks();
-    cluster.even_out(Burden::Copy);
-    cluster.even_out(Burden::Lead);
+    cluster.even_out(Role::Copy);
+    cluster.even_out(Role::Lead);
     cluster.partitions
 }
 
 /// A node's role for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Burden {
+enum Role {
     Copy,
     Lead,
 }
 
-impl Burden {
+impl Role {
     fn bearers(self, partition: &Partition) -> &[NodeId] {
         if self == Self::Copy { &partition.nodes } else { &partition.nodes[..partition.nodes.len().min(1)] }
     }
@@ -59,10 +59,10 @@ struct Cluster<'a> {
 
 impl Cluster<'_> {
     /// Returns each node's total weight in this role.
-    fn sums(&self, burden: Burden) -> BTreeMap<NodeId, u64> {
+    fn sums(&self, role: Role) -> BTreeMap<NodeId, u64> {
         let mut sums: BTreeMap<NodeId, u64> = self.nodes.iter().map(|&(node, _)| (node, 0)).collect();
         for (partition, weight) in self.partitions.iter().zip(&self.weights) {
-            for node in burden.bearers(partition) {
+            for node in role.bearers(partition) {
                 sums.entry(*node).and_modify(|sum| *sum += weight);
             }
         }
@@ -81,32 +81,32 @@ impl Cluster<'_> {
 
     /// Moves replicas that share a rack to a rack with fewer of them.
     fn part_racks(&mut self) {
-        let mut sums = self.sums(Burden::Copy);
-        for place in self.movable.clone() {
-            for from in self.partitions[place].nodes.clone().into_iter().rev() {
-                let partition = &self.partitions[place];
+        let mut sums = self.sums(Role::Copy);
+        for index in self.movable.clone() {
+            for from in self.partitions[index].nodes.clone().into_iter().rev() {
+                let partition = &self.partitions[index];
                 let free = sums.iter().filter(|(node, _)| !partition.nodes.contains(node));
                 let best = free.map(|(&node, &sum)| (self.crowding(partition, from, node), sum, node)).min();
                 if let Some((_, _, to)) =
                     best.filter(|(crowding, ..)| *crowding < self.crowding(partition, from, from))
                 {
-                    self.shift(Burden::Copy, place, (from, to), &mut sums);
+                    self.shift(Role::Copy, index, (from, to), &mut sums);
                 }
             }
         }
     }
 
     /// Shifts weight from heavily to lightly loaded nodes while that narrows the gap between them.
-    fn even_out(&mut self, burden: Burden) {
-        let mut sums = self.sums(burden);
+    fn even_out(&mut self, role: Role) {
+        let mut sums = self.sums(role);
         // Start with the heaviest partitions, so that fewer moves are needed.
         let mut order = self.movable.clone();
-        order.sort_by_key(|&place| core::cmp::Reverse(self.weights[place]));
+        order.sort_by_key(|&index| core::cmp::Reverse(self.weights[index]));
         let mut has_shifted = true;
         while core::mem::take(&mut has_shifted) {
-            for &place in &order {
-                if let Some(way) = self.best_way(burden, place, &sums) {
-                    self.shift(burden, place, way, &mut sums);
+            for &index in &order {
+                if let Some(shift_pair) = self.best_way(role, index, &sums) {
+                    self.shift(role, index, shift_pair, &mut sums);
                     has_shifted = true;
                 }
             }
@@ -114,41 +114,40 @@ impl Cluster<'_> {
     }
 
     /// Returns the best source and target node for a partition. Ignores gains that the next measurement may reverse.
-    fn best_way(
-        &self,
-        burden: Burden,
-        place: usize,
-        sums: &BTreeMap<NodeId, u64>,
-    ) -> Option<(NodeId, NodeId)> {
-        let (partition, weight) = (&self.partitions[place], self.weights[place]);
-        let ways = burden.bearers(partition).iter().flat_map(|&from| sums.keys().map(move |&to| (from, to)));
-        let gaps = ways.filter_map(|(from, to)| Some((sums.get(&from)?.checked_sub(sums[&to])?, (from, to))));
-        let is_possible = |&(_, (from, to)): &(u64, (NodeId, NodeId))| match burden {
-            Burden::Copy => {
+    fn best_way(&self, role: Role, index: usize, sums: &BTreeMap<NodeId, u64>) -> Option<(NodeId, NodeId)> {
+        let (partition, weight) = (&self.partitions[index], self.weights[index]);
+        let pairs = role.bearers(partition).iter().flat_map(|&from| sums.keys().map(move |&to| (from, to)));
+        let gaps =
+            pairs.filter_map(|(from, to)| Some((sums.get(&from)?.checked_sub(sums[&to])?, (from, to))));
+        let is_possible = |&(_, (from, to)): &(u64, (NodeId, NodeId))| match role {
+            Role::Copy => {
                 !partition.nodes.contains(&to)
                     && self.crowding(partition, from, to) <= self.crowding(partition, from, from)
             }
-            Burden::Lead => partition.nodes.contains(&to),
+            Role::Lead => partition.nodes.contains(&to),
         };
-        gaps.filter(|(gap, _)| *gap >= weight + WEIGHT / 2).filter(is_possible).max().map(|(_, way)| way)
+        gaps.filter(|(gap, _)| *gap >= weight + WEIGHT / 2)
+            .filter(is_possible)
+            .max()
+            .map(|(_, shift_pair)| shift_pair)
     }
 
     fn shift(
         &mut self,
-        burden: Burden,
-        place: usize,
+        role: Role,
+        index: usize,
         (from, to): (NodeId, NodeId),
         sums: &mut BTreeMap<NodeId, u64>,
     ) {
-        for node in &mut self.partitions[place].nodes {
+        for node in &mut self.partitions[index].nodes {
             if *node == from {
                 *node = to;
-            } else if *node == to && burden == Burden::Lead {
+            } else if *node == to && role == Role::Lead {
                 *node = from;
             }
         }
-        sums.entry(from).and_modify(|sum| *sum -= self.weights[place]);
-        sums.entry(to).and_modify(|sum| *sum += self.weights[place]);
+        sums.entry(from).and_modify(|sum| *sum -= self.weights[index]);
+        sums.entry(to).and_modify(|sum| *sum += self.weights[index]);
     }
 }
 
@@ -164,9 +163,9 @@ mod tests {
         (1..).map(NodeId).zip(racks.iter().map(|rack| Some(*rack).filter(|rack| !rack.is_empty()))).collect()
     }
 
-    fn counts(partitions: &[Partition], burden: Burden, nodes: u32) -> Vec<usize> {
+    fn counts(partitions: &[Partition], role: Role, nodes: u32) -> Vec<usize> {
         let count = |node| {
-            partitions.iter().filter(|partition| burden.bearers(partition).contains(&NodeId(node))).count()
+            partitions.iter().filter(|partition| role.bearers(partition).contains(&NodeId(node))).count()
         };
         (1..=nodes).map(count).collect()
     }
@@ -175,10 +174,7 @@ mod tests {
     fn a_new_node_gets_its_part_and_what_is_even_stays() {
         let nodes = racks(&["", "", "", ""]);
         let after = spread(&nodes, vec![on(&[1, 2, 3], 0); 12]);
-        assert_eq!(
-            (counts(&after, Burden::Copy, 4), counts(&after, Burden::Lead, 4)),
-            (vec![9; 4], vec![3; 4])
-        );
+        assert_eq!((counts(&after, Role::Copy, 4), counts(&after, Role::Lead, 4)), (vec![9; 4], vec![3; 4]));
         assert_eq!(spread(&nodes, after.clone()), after);
     }
 
@@ -187,7 +183,7 @@ mod tests {
         let before = [vec![on(&[1, 4], 0); 2], vec![on(&[1, 2], 0); 2]].concat();
         let after = spread(&racks(&["", "", ""]), before.clone());
         assert_eq!(after[..2], before[..2]);
-        assert_eq!(counts(&after, Burden::Copy, 4), [2; 4]);
+        assert_eq!(counts(&after, Role::Copy, 4), [2; 4]);
     }
 
     #[test]
@@ -195,7 +191,7 @@ mod tests {
         let before = [vec![on(&[1], 500); 2], vec![on(&[2], 0); 2]].concat();
         let after = spread(&racks(&["", ""]), before);
         assert_ne!(after[0].nodes, after[1].nodes);
-        assert_eq!(counts(&after, Burden::Copy, 2), [2, 2]);
+        assert_eq!(counts(&after, Role::Copy, 2), [2, 2]);
     }
 
     #[test]
@@ -206,6 +202,6 @@ mod tests {
             racks.sort_unstable();
             assert_eq!(racks, [1, 2, 3]);
         }
-        assert_eq!(counts(&after, Burden::Copy, 6), [3; 6]);
+        assert_eq!(counts(&after, Role::Copy, 6), [3; 6]);
     }
 }

@@ -43,10 +43,10 @@ pub(super) fn run(
             false => None,
         };
         let is_assigned = Arc::new(AtomicBool::new(false));
-        let told = Arc::clone(&is_assigned);
+        let assigned_flag = Arc::clone(&is_assigned);
         let config = GroupConfig::default().client_name("ringmain-cli").start(arguments.from.0).on_rebalance(
             move |rebalance| {
-                told.store(rebalance.kind() == RebalanceKind::Assigned, Ordering::Release);
+                assigned_flag.store(rebalance.kind() == RebalanceKind::Assigned, Ordering::Release);
                 let count = rebalance.partitions().len();
                 let words = match rebalance.kind() {
                     RebalanceKind::Assigned => {

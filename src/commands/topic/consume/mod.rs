@@ -144,8 +144,8 @@ impl Reading {
             }
             open.insert(partition, range);
         }
-        if let Some(words) = judge_gone(&arguments.topic, open.len(), &gone)? {
-            note(format, "records_gone", &words);
+        if let Some(message) = judge_gone(&arguments.topic, open.len(), &gone)? {
+            note(format, "records_gone", &message);
         }
         // It is possible to wait for an end offset in the future.
         let can_wait = matches!(arguments.to(), None | Some(To::Offset(_)));
@@ -243,8 +243,8 @@ impl Reading {
     /// Returns the next records, or `None` if a partition reached its end without any. Flushes the output before waiting.
     async fn next(&self, printer: &mut Printer) -> Result<Option<Fetched>, Failure> {
         let mut next = std::pin::pin!(self.consumer.next());
-        let at_once = std::future::poll_fn(|context| Poll::Ready(next.as_mut().poll(context))).await;
-        if let Poll::Ready(fetched) = at_once {
+        let first_poll = std::future::poll_fn(|context| Poll::Ready(next.as_mut().poll(context))).await;
+        if let Poll::Ready(fetched) = first_poll {
             return Ok(Some(fetched?));
         }
         printer.flush()?;
@@ -281,15 +281,15 @@ impl Reading {
         // Probe the broker during the last part of the timeout, so that the total stays within it.
         let last_moments = ANSWERS_WITHIN.min(record_timeout / 4);
         tokio::time::sleep(record_timeout - last_moments).await;
-        let (is_there, ()) =
+        let (is_responsive, ()) =
             tokio::join!(answers(&self.client, last_moments), tokio::time::sleep(last_moments));
-        if is_there {
+        if is_responsive {
             let waited_for = format!("a record of topic {:?}", self.topic.name);
             return ClientError::TimedOut { waited_for }.into();
         }
         let (seconds, address) = (record_timeout.as_secs_f64(), &self.address);
-        let words = format!("no record for {seconds} s: the broker at {address} does not answer");
-        Failure::failed("broker_silent", words).hint("see whether it runs")
+        let message = format!("no record for {seconds} s: the broker at {address} does not answer");
+        Failure::failed("broker_silent", message).hint("see whether it runs")
     }
 
     fn print(&mut self, record: &Record, printer: &mut Printer) -> Result<(), Failure> {
@@ -330,11 +330,11 @@ async fn find_bounds(
 }
 
 /// Returns the requested partitions, or all if none were requested.
-fn chosen_partitions(topic: &Topic, asked_for: &[u32]) -> Result<Vec<PartitionIndex>, Failure> {
-    if asked_for.is_empty() {
+fn chosen_partitions(topic: &Topic, requested: &[u32]) -> Result<Vec<PartitionIndex>, Failure> {
+    if requested.is_empty() {
         return Ok((0..topic.partitions()).map(PartitionIndex).collect());
     }
-    let mut chosen: Vec<PartitionIndex> = asked_for.iter().copied().map(PartitionIndex).collect();
+    let mut chosen: Vec<PartitionIndex> = requested.iter().copied().map(PartitionIndex).collect();
     chosen.sort_unstable();
     chosen.dedup();
     for &partition in &chosen {

@@ -105,8 +105,8 @@ fn append(parts: &mut Vec<Part>, bytes: &[u8]) {
 
 /// Appends the headers as `NAME=VALUE,NAME=VALUE`. A header with a null value is written as `NAME`.
 fn append_headers(record: &Record, out: &mut Vec<u8>) {
-    for (place, (name, value)) in record.headers.iter().enumerate() {
-        if place > 0 {
+    for (index, (name, value)) in record.headers.iter().enumerate() {
+        if index > 0 {
             out.push(b',');
         }
         out.extend_from_slice(name);

@@ -346,8 +346,8 @@ impl Production<'_> {
             && let Err(later) = self.collect().await
         {
             // Report the first failure. A closed stdout does not count as one.
-            let told = matches!(&ending, Ending::Failed(failure) if *failure != Failure::StdoutClosed);
-            if !told || matches!(later, Ending::Interrupted) {
+            let has_failed = matches!(&ending, Ending::Failed(failure) if *failure != Failure::StdoutClosed);
+            if !has_failed || matches!(later, Ending::Interrupted) {
                 ending = later;
             }
         }
@@ -390,9 +390,9 @@ impl Production<'_> {
                 () = self.interrupts.next() => return Err(Ending::Interrupted),
                 _ = self.progress_due.tick() => self.show_progress(),
                 outcome = self.outstanding.next() => {
-                    let booked = self.book(outcome);
+                    let handled = self.book(outcome);
                     if collected.is_ok() {
-                        collected = booked;
+                        collected = handled;
                     }
                 }
             }

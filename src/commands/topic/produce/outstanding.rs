@@ -59,10 +59,10 @@ impl<F: Future + Unpin, C> Outstanding<F, C> {
     pub(super) fn take(&mut self) -> Option<(F::Output, C)> {
         loop {
             let number = lock(&self.ready).numbers.pop_front()?;
-            let place = number.checked_sub(self.first).and_then(|place| usize::try_from(place).ok());
-            let entry = place.and_then(|place| self.entries.get_mut(place)).and_then(Option::take);
+            let index = number.checked_sub(self.first).and_then(|index| usize::try_from(index).ok());
+            let entry = index.and_then(|index| self.entries.get_mut(index)).and_then(Option::take);
             // The entry was woken twice and has already been taken.
-            let (Some(place), Some((state, companion))) = (place, entry) else { continue };
+            let (Some(index), Some((state, companion))) = (index, entry) else { continue };
             let state = match state {
                 State::Running(mut future) => match self.poll(&mut future, number) {
                     Poll::Ready(outcome) => State::Ended(outcome),
@@ -79,7 +79,7 @@ impl<F: Future + Unpin, C> Outstanding<F, C> {
                     }
                     return Some((outcome, companion));
                 }
-                running @ State::Running(_) => self.entries[place] = Some((running, companion)),
+                running @ State::Running(_) => self.entries[index] = Some((running, companion)),
             }
         }
     }
@@ -150,9 +150,9 @@ mod tests {
             outstanding.push(receiver, number);
         }
         assert_eq!(outstanding.take(), None);
-        for place in [3, 0, 2] {
-            let sender = senders.remove(place).expect("not sent yet");
-            assert_eq!(sender.send(place), Ok(()));
+        for index in [3, 0, 2] {
+            let sender = senders.remove(index).expect("not sent yet");
+            assert_eq!(sender.send(index), Ok(()));
         }
         assert_eq!(outstanding.len(), 5);
         assert_eq!(outstanding.take(), Some((Ok(3), 3)));

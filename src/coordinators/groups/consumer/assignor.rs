@@ -213,7 +213,7 @@ impl Assigning {
         };
         let after = after.map_or(Bound::Unbounded, Bound::Excluded);
         let (mut topic, mut last) = (None::<usize>, None);
-        let share = &mut self.shares[reader];
+        let assignment = &mut self.shares[reader];
         for &partition in had.range((after, Bound::Unbounded)).take(PIECE) {
             last = Some(partition);
             if topic.is_none_or(|topic| self.topics[topic].id != partition.topic) {
@@ -225,8 +225,8 @@ impl Assigning {
                 let number = topic.first + partition.index.get() as usize;
                 if self.owners[number].is_none() {
                     self.owners[number] = Some(reader as u32);
-                    share.by_class.entry(topic.class).or_default().push_back(number);
-                    share.count += 1;
+                    assignment.by_class.entry(topic.class).or_default().push_back(number);
+                    assignment.count += 1;
                 }
             }
         }
@@ -234,7 +234,7 @@ impl Assigning {
         if last.is_some() {
             return Step::Keep { reader, after: last };
         }
-        self.loads[*kind].insert((share.count, reader));
+        self.loads[*kind].insert((assignment.count, reader));
         Step::Keep { reader: reader + 1, after: None }
     }
 
@@ -242,11 +242,11 @@ impl Assigning {
         let Some(&class) = order.last() else {
             return Step::Level { givers: self.givers(), has_moved: false };
         };
-        let Some(&place) = self.classes[class].topics.get(topic) else {
+        let Some(&position) = self.classes[class].topics.get(topic) else {
             order.pop();
             return Step::Give { order, topic: 0, index: 0 };
         };
-        let Topic { partitions, first, .. } = self.topics[place];
+        let Topic { partitions, first, .. } = self.topics[position];
         left.spend(PIECE / PIECES_A_STEP);
         let end = partitions.min(index + PIECE as u32);
         for index in index..end {
@@ -255,7 +255,7 @@ impl Assigning {
                 && let Some((_, reader)) = self.least(class, left)
             {
                 self.owners[number] = Some(reader as u32);
-                self.change(reader, class, |share| share.push_back(number));
+                self.change(reader, class, |assignment| assignment.push_back(number));
                 if !left.is_left() {
                     return Step::Give { order, topic, index: index + 1 };
                 }
@@ -290,8 +290,8 @@ impl Assigning {
             let Some((class, to)) = self.surplus(from, left) else { continue };
             let its_load = self.shares[to].count;
             let mut moved = None;
-            self.change(from, class, |share| moved = share.pop_front());
-            self.change(to, class, |share| share.extend(moved));
+            self.change(from, class, |assignment| moved = assignment.pop_front());
+            self.change(to, class, |assignment| assignment.extend(moved));
             givers.insert((load_before - 1, from));
             if givers.remove(&(its_load, to)) {
                 givers.insert((its_load + 1, to));
@@ -303,16 +303,16 @@ impl Assigning {
 
     fn divide(&mut self, class: usize, topic: usize, readers: Vec<usize>, left: &mut Allowance) -> Step {
         let Some(of) = self.classes.get(class) else { return Step::Collect { reader: 0 } };
-        let Some(&place) = of.topics.get(topic) else {
+        let Some(&position) = of.topics.get(topic) else {
             left.spend(self.readers.len() / PIECES_A_STEP);
             return Step::Divide { class: class + 1, topic: 0, readers: self.readers_of(class + 1) };
         };
-        let Topic { partitions, first, .. } = self.topics[place];
+        let Topic { partitions, first, .. } = self.topics[position];
         let count = readers.len().max(1) as u32;
-        let begin = |place: u32| place * (partitions / count) + place.min(partitions % count);
-        for (place, &reader) in (0..partitions.min(count)).zip(&readers) {
-            let share = (begin(place)..begin(place + 1)).map(|index| first + index as usize);
-            self.shares[reader].by_class.entry(class).or_default().extend(share);
+        let begin = |position: u32| position * (partitions / count) + position.min(partitions % count);
+        for (position, &reader) in (0..partitions.min(count)).zip(&readers) {
+            let assignment = (begin(position)..begin(position + 1)).map(|index| first + index as usize);
+            self.shares[reader].by_class.entry(class).or_default().extend(assignment);
         }
         left.spend(1 + partitions as usize / PIECES_A_STEP);
         Step::Divide { class, topic: topic + 1, readers }
@@ -358,9 +358,9 @@ impl Assigning {
 
     /// Returns a class from which `reader` should give a partition to a less loaded reader, and that reader.
     fn surplus(&self, reader: usize, left: &mut Allowance) -> Option<(usize, usize)> {
-        let share = &self.shares[reader];
-        let (mut fewest, mut found) = (share.count, None);
-        for (&class, _) in share.by_class.iter().filter(|(_, numbers)| !numbers.is_empty()) {
+        let assignment = &self.shares[reader];
+        let (mut fewest, mut found) = (assignment.count, None);
+        for (&class, _) in assignment.by_class.iter().filter(|(_, numbers)| !numbers.is_empty()) {
             if let Some((load, to)) = self.least(class, left).filter(|(load, _)| load + 1 < fewest) {
                 (fewest, found) = (load + 1, Some((class, to)));
             }
@@ -369,19 +369,19 @@ impl Assigning {
     }
 
     fn change(&mut self, reader: usize, class: usize, change: impl FnOnce(&mut VecDeque<usize>)) {
-        let share = &mut self.shares[reader];
+        let assignment = &mut self.shares[reader];
         let loads = &mut self.loads[self.readers[reader].kind];
-        loads.remove(&(share.count, reader));
-        let numbers = share.by_class.entry(class).or_default();
+        loads.remove(&(assignment.count, reader));
+        let numbers = assignment.by_class.entry(class).or_default();
         let before = numbers.len();
         change(numbers);
-        share.count = share.count + numbers.len() - before;
-        loads.insert((share.count, reader));
+        assignment.count = assignment.count + numbers.len() - before;
+        loads.insert((assignment.count, reader));
     }
 
     /// Returns all readers, ordered by their number of partitions.
     fn givers(&self) -> BTreeSet<(usize, usize)> {
-        self.shares.iter().enumerate().map(|(reader, share)| (share.count, reader)).collect()
+        self.shares.iter().enumerate().map(|(reader, assignment)| (assignment.count, reader)).collect()
     }
 }
 
@@ -418,24 +418,24 @@ mod tests {
                 break changed;
             }
         };
-        let mut shares = had[..read.len()].to_vec();
-        for (id, share) in changed {
-            shares[id.parse::<usize>().unwrap()] = Partitions::clone(&share);
+        let mut assignments = had[..read.len()].to_vec();
+        for (id, assignment) in changed {
+            assignments[id.parse::<usize>().unwrap()] = Partitions::clone(&assignment);
         }
-        shares
+        assignments
     }
 
     #[test]
     fn ranges_are_neighbours_and_alike_for_topics_that_are_alike() {
         let nothing = vec![Partitions::new(); 3];
-        let shares = assign(Assignor::Range, &[&[0, 1], &[0, 1], &[0]], &nothing, &[7, 4]);
-        let indexes = |share: &Partitions, number| {
-            let share = share.iter().filter(|partition| partition.topic == topic(number));
-            share.map(|partition| partition.index.get()).collect::<Vec<_>>()
+        let assignments = assign(Assignor::Range, &[&[0, 1], &[0, 1], &[0]], &nothing, &[7, 4]);
+        let indexes = |assignment: &Partitions, number| {
+            let assignment = assignment.iter().filter(|partition| partition.topic == topic(number));
+            assignment.map(|partition| partition.index.get()).collect::<Vec<_>>()
         };
-        let first: Vec<_> = shares.iter().map(|share| indexes(share, 0)).collect();
+        let first: Vec<_> = assignments.iter().map(|assignment| indexes(assignment, 0)).collect();
         assert_eq!(first, [vec![0, 1, 2], vec![3, 4], vec![5, 6]]);
-        let second: Vec<_> = shares.iter().map(|share| indexes(share, 1)).collect();
+        let second: Vec<_> = assignments.iter().map(|assignment| indexes(assignment, 1)).collect();
         assert_eq!(second, [vec![0, 1], vec![2, 3], vec![]]);
     }
 
@@ -499,10 +499,10 @@ mod tests {
             });
             let had: Vec<Partitions> = had.take(read.len()).collect();
             let assignor = if is_range { Assignor::Range } else { Assignor::Uniform };
-            let shares = assign(assignor, &read, &had, &topics);
+            let assignments = assign(assignor, &read, &had, &topics);
             let mut all = Partitions::new();
-            for (share, read) in shares.iter().zip(&read) {
-                for partition in share {
+            for (assignment, read) in assignments.iter().zip(&read) {
+                for partition in assignment {
                     prop_assert!(all.insert(*partition), "{partition} has two readers");
                     prop_assert!(read.contains(&partition.topic.0[0]));
                 }
@@ -510,11 +510,11 @@ mod tests {
             let wanted = (0..4_u8).filter(|number| read.iter().any(|read| read.contains(number)));
             prop_assert_eq!(all.len() as u32, wanted.map(|number| topics[usize::from(number)]).sum::<u32>());
             if !is_range {
-                for (share, _) in shares.iter().zip(&read) {
-                    for partition in share {
-                        let others = shares.iter().zip(&read).filter(|(_, read)| read.contains(&partition.topic.0[0]));
-                        let least = others.map(|(share, _)| share.len()).min();
-                        prop_assert!(Some(share.len()) <= least.map(|least| least + 1), "{shares:?}");
+                for (assignment, _) in assignments.iter().zip(&read) {
+                    for partition in assignment {
+                        let others = assignments.iter().zip(&read).filter(|(_, read)| read.contains(&partition.topic.0[0]));
+                        let least = others.map(|(assignment, _)| assignment.len()).min();
+                        prop_assert!(Some(assignment.len()) <= least.map(|least| least + 1), "{assignments:?}");
                     }
                 }
             }

@@ -53,15 +53,15 @@ impl ConsumerGroup {
             // Keep all protocols, because members that join later may support a different one of them.
             let protocols = membership.protocols_of(&id);
             let read = decode_subscription(&metadata).zip(decode_owned(&metadata));
-            let told = decode_assignment(&assignment).filter(|_| is_sticky || !has_user_data(&assignment));
-            let (Some((reads, has)), Some(told)) = (read, told) else {
+            let given = decode_assignment(&assignment).filter(|_| is_sticky || !has_user_data(&assignment));
+            let (Some((reads, owned_partitions)), Some(given)) = (read, given) else {
                 return Err(GroupError::OtherProtocol);
             };
             let reads = reads.into_iter().map(str::to_owned).collect();
-            let mut assigned = identify(told, topics);
+            let mut assigned = identify(given, topics);
             // Some assignors give a partition to two members.
             assigned.retain(|partition| !group.holders.contains_key(partition));
-            owned.push((id.clone(), identify(has, topics)));
+            owned.push((id.clone(), identify(owned_partitions, topics)));
             let about = Subscriber {
                 instance: record.instance,
                 client_id: record.client_id,
@@ -150,11 +150,12 @@ impl ConsumerGroup {
         let JoinGroup { group, member, instance, client_id, client_host, protocol_type, protocols, .. } =
             join;
         let metadata = protocols.first().map(|protocol| &protocol.metadata);
-        let told = metadata.and_then(|told| decode_subscription(told).zip(decode_owned(told)));
+        let given = metadata.and_then(|given| decode_subscription(given).zip(decode_owned(given)));
         // Ignore the protocols that a static member supported before it returned.
         let before = instance.as_ref().and_then(|instance| self.instances.get(instance));
         let is_common = protocols.iter().any(|protocol| self.is_common(&protocol.name, before));
-        let Some((reads, has)) = told.filter(|_| protocol_type == PROTOCOL_TYPE && is_common) else {
+        let Some((reads, owned_partitions)) = given.filter(|_| protocol_type == PROTOCOL_TYPE && is_common)
+        else {
             return Err(GroupError::InconsistentProtocol);
         };
         let reads = reads.into_iter().map(str::to_owned).collect();
@@ -192,7 +193,11 @@ impl ConsumerGroup {
             topics: Some(reads),
             pattern: Some(String::new()),
             assignor: None,
-            partitions: Some(if epoch == JOINS { Partitions::new() } else { identify(has, topics) }),
+            partitions: Some(if epoch == JOINS {
+                Partitions::new()
+            } else {
+                identify(owned_partitions, topics)
+            }),
             classic: Some(ClassicMember { session_timeout: join.session_timeout, protocols }),
         })
     }
@@ -221,7 +226,8 @@ impl ConsumerGroup {
             return Err(GroupError::Rebalancing);
         }
         let protocol = member.about.classic.as_ref().map_or("", ClassicMember::protocol);
-        let differs = |told: &Option<String>, known: &str| told.as_ref().is_some_and(|told| told != known);
+        let differs =
+            |given: &Option<String>, known: &str| given.as_ref().is_some_and(|given| given != known);
         if differs(&sync.protocol_type, PROTOCOL_TYPE) || differs(&sync.protocol, protocol) {
             return Err(GroupError::InconsistentProtocol);
         }
@@ -245,13 +251,13 @@ impl ConsumerGroup {
         self.hear(cx, &id);
         let member = &self.members[&id];
         let is_free = |partition: &PartitionId| !self.holders.contains_key(partition);
-        let gets_further = match member.step {
+        let can_progress = match member.step {
             _ if member.epoch < self.epoch => true,
             Step::Stable => false,
             Step::Revoking => true,
             Step::Waiting => member.target.difference(&member.assigned).any(is_free),
         };
-        if !gets_further {
+        if !can_progress {
             return Ok(());
         }
         cx.out.timers.set_once(self.revocation(&id), cx.now.mono + member.about.rebalance_timeout);
@@ -268,10 +274,10 @@ impl ConsumerGroup {
         }
     }
 
-    /// Returns whether all classic members, except `but_for`, support this assignment protocol. None is used now, but one is needed once
+    /// Returns whether all classic members, except `except`, support this assignment protocol. None is used now, but one is needed once
     /// only classic members remain.
-    fn is_common(&self, protocol: &str, but_for: Option<&Name>) -> bool {
-        let members = self.members.iter().filter(|(id, _)| Some(*id) != but_for);
+    fn is_common(&self, protocol: &str, except: Option<&Name>) -> bool {
+        let members = self.members.iter().filter(|(id, _)| Some(*id) != except);
         let mut members = members.filter_map(|(_, member)| member.about.classic.as_ref());
         members.all(|classic| classic.protocols.iter().any(|known| known.name == protocol))
     }

@@ -221,7 +221,7 @@ pub(in crate::groups) fn check_heartbeat(beat: &ConsumerHeartbeat) -> Result<(),
         JOINS if beat.topics.is_none() && pattern.is_none() => {
             "a joining member must subscribe to topics or a pattern"
         }
-        JOINS if beat.partitions.as_ref().is_some_and(|has| !has.is_empty()) => {
+        JOINS if beat.partitions.as_ref().is_some_and(|owned| !owned.is_empty()) => {
             "a joining member must not own partitions"
         }
         AWAY if instance.is_none() => "only a member with an instance id can leave temporarily",
@@ -247,8 +247,8 @@ pub(in crate::groups) fn heartbeat_bytes(beat: &ConsumerHeartbeat) -> usize {
 
 impl Member {
     /// Checks that `epoch` is the member's current epoch, or its previous one if it may have missed the last response.
-    fn check_epoch(&self, epoch: i32, has: Option<&Partitions>) -> Result<(), GroupError> {
-        let has_only_its_own = || has.is_some_and(|has| has.is_subset(&self.assigned));
+    fn check_epoch(&self, epoch: i32, owned: Option<&Partitions>) -> Result<(), GroupError> {
+        let has_only_its_own = || owned.is_some_and(|owned| owned.is_subset(&self.assigned));
         if epoch == self.epoch || (epoch < self.epoch && epoch == self.epoch_before && has_only_its_own()) {
             Ok(())
         } else {
@@ -293,14 +293,14 @@ impl Subscriber {
         let is_user = set(&mut self.user, Some(user));
         // A different user may be authorized to see different topics.
         let is_subscription = is_named || is_user && self.pattern.is_some();
-        let is_else = is_user
+        let is_other_change = is_user
             | set(&mut self.rack, rack.map(Some))
             | set(&mut self.client_id, Some(client_id))
             | set(&mut self.client_host, Some(client_host))
             | set(&mut self.rebalance_timeout, rebalance_timeout)
             | set(&mut self.assignor, assignor.map(Some))
             | set(&mut self.classic, Some(classic));
-        Updated { is_any: is_subscription || is_else, is_subscription }
+        Updated { is_any: is_subscription || is_other_change, is_subscription }
     }
 }
 

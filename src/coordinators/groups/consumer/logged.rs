@@ -275,10 +275,10 @@ impl ConsumerRecords {
         }
         // A member whose assignment differs from its target got it after the append of a newer target had failed, so recompute all targets.
         let target_epoch = group.target_epoch;
-        let is_astray = |member: &Member| {
+        let is_inconsistent = |member: &Member| {
             member.epoch > target_epoch || member.is_at(target_epoch) && member.assigned != *member.target
         };
-        if group.members.values().any(is_astray) {
+        if group.members.values().any(is_inconsistent) {
             group.epoch += 1;
             group.unlogged.epoch = true;
         }

@@ -125,8 +125,8 @@ impl ConsumerGroup {
                 left.spend(ANSWER_STEPS);
                 heard.push(self.conclude(cx, beat));
             } else if let Some(round) = &mut self.rounds.present {
-                if let Some(shares) = round.assigning.go_on(left) {
-                    self.end_round(cx, shares);
+                if let Some(targets) = round.assigning.go_on(left) {
+                    self.end_round(cx, targets);
                 }
             } else if self.rounds.waiting.is_empty() {
                 return Next::WhenHeard;
@@ -160,7 +160,7 @@ impl ConsumerGroup {
     }
 
     fn hear_of_topics(&mut self, log: &TopicLog) {
-        match self.rounds.changes.map(|heard_of| log.since(heard_of)) {
+        match self.rounds.changes.map(|seen| log.since(seen)) {
             Some(Some(names)) => names.for_each(|name| self.interests.handle_topic(name)),
             // Let a scan in progress finish first, or a series of changes would stall all members.
             Some(None) if !self.interests.is_known() => return,
@@ -185,10 +185,10 @@ impl ConsumerGroup {
     }
 
     fn begin_round(&mut self, now: Mono) {
-        let mut places: BTreeMap<InterestId, usize> = BTreeMap::new();
+        let mut indexes: BTreeMap<InterestId, usize> = BTreeMap::new();
         let mut kinds = Vec::new();
         let readers = self.members.iter().map(|(id, member)| {
-            let kind = *places.entry(member.interest).or_insert_with(|| {
+            let kind = *indexes.entry(member.interest).or_insert_with(|| {
                 kinds.push(self.interests.reads(member.interest));
                 kinds.len() - 1
             });
@@ -206,11 +206,11 @@ impl ConsumerGroup {
 
     /// Applies the result of a round. Members that have joined or changed since it began have raised the epoch and take part in the next
     /// round.
-    fn end_round(&mut self, cx: &Context<'_>, shares: Vec<(Name, Arc<Partitions>)>) {
+    fn end_round(&mut self, cx: &Context<'_>, targets: Vec<(Name, Arc<Partitions>)>) {
         let Some(round) = self.rounds.present.take() else { return };
-        for (id, share) in shares {
+        for (id, target) in targets {
             if let Some(member) = self.members.get_mut(&id) {
-                member.target = share;
+                member.target = target;
                 self.unlogged.member(&id).target = true;
                 self.count(&id);
             }
@@ -234,11 +234,11 @@ impl ConsumerGroup {
             self.await_sync(cx, &id);
         }
         let member = &self.members[&id];
-        let is_news = tells_all || member.assigned != assigned_before;
+        let includes_assignment = tells_all || member.assigned != assigned_before;
         let heard = ConsumerHeard {
             epoch: member.epoch,
             heartbeat_every: cx.settings.consumer_times(self.own_times).0,
-            assignment: is_news.then(|| member.assigned.clone()),
+            assignment: includes_assignment.then(|| member.assigned.clone()),
             member: id.clone(),
         };
         self.count(&id);

@@ -173,8 +173,8 @@ impl Membership {
                 member.is_new = false;
             }
             self.hear(cx, id);
-            let told = self.joined(id, self.leader.as_ref() == Some(id));
-            cx.answer(ticket, Answer::Join(Ok(told)));
+            let response = self.joined(id, self.leader.as_ref() == Some(id));
+            cx.answer(ticket, Answer::Join(Ok(response)));
         }
         tracing::info!(
             group = %self.group, generation = self.generation, members = self.members.len(), "generation begins"

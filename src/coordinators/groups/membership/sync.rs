@@ -23,7 +23,7 @@ impl Membership {
     fn try_sync(&mut self, cx: &mut Context<'_>, ticket: Ticket, sync: SyncGroup) -> Result<(), GroupError> {
         let SyncGroup { from, protocol_type, protocol, assignments } = sync;
         let id = self.validate_caller(&from)?;
-        let differs = |told: &Option<String>, known: &Option<String>| told.is_some() && told != known;
+        let differs = |given: &Option<String>, known: &Option<String>| given.is_some() && given != known;
         if differs(&protocol_type, &self.protocol_type) || differs(&protocol, &self.protocol) {
             return Err(GroupError::InconsistentProtocol);
         }

@@ -225,8 +225,8 @@ impl<'a> Reader<'a> {
                 let known = self.varint()?;
                 let length = self.varint()?;
                 let rest = self.take(length)?;
-                if let Some(place) = tags.iter().position(|&tag| tag == known) {
-                    found[place] = Some(Self { rest, flexible: true });
+                if let Some(index) = tags.iter().position(|&tag| tag == known) {
+                    found[index] = Some(Self { rest, flexible: true });
                 }
             }
         }

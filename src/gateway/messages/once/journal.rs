@@ -25,7 +25,7 @@ use crate::problem::Problem;
 /// A single partition gives the journal a total order.
 const PARTITION: PartitionIndex = PartitionIndex(0);
 /// Maximum number of concurrent line lookups. Each needs a fetch, and many clients may retry at the same time.
-const LOOK_UPS_MAX: usize = 16;
+const LOOKUPS_MAX: usize = 16;
 
 /// A record's position: its partition, and its offset if the broker still knew it.
 pub(super) type Place = (u32, Option<i64>);
@@ -74,7 +74,7 @@ impl Journal {
         let topic = client.refreshed_topic(TOPIC).await?.id;
         let reader = Mutex::new(Reader { next: first_that_counts(client).await?, scan: None });
         let producer = client.producer(producers::config());
-        Ok(Self { topic, producer, reader, look_ups: Semaphore::new(LOOK_UPS_MAX) })
+        Ok(Self { topic, producer, reader, look_ups: Semaphore::new(LOOKUPS_MAX) })
     }
 
     /// Returns the id of the journal's topic.

@@ -105,8 +105,8 @@ impl Ledger {
 
     /// Sets the journal's topic. If it differs from the previous one, that topic was deleted along with its lines.
     pub(super) fn handle_opened(&mut self, journal: TopicId) {
-        let former = self.journal.replace(journal);
-        if former.is_some_and(|former| former != journal) {
+        let previous = self.journal.replace(journal);
+        if previous.is_some_and(|previous| previous != journal) {
             let lines = self.entries.values_mut().filter_map(|entry| entry.places.as_mut());
             lines.for_each(|line| *line = LINE_GONE);
         }
@@ -115,9 +115,10 @@ impl Ledger {
     /// Returns the key in the form in which it was first sent. Some clients quote it, as the draft standard specifies, and others do not.
     pub(super) fn as_known(&self, key: Key) -> Key {
         // The user name may follow the key.
-        let (name, whose) = key.name.split_at(key.name.find(' ').unwrap_or(key.name.len()));
+        let (name, user_suffix) = key.name.split_at(key.name.find(' ').unwrap_or(key.name.len()));
         let bare = name.strip_prefix('"').and_then(|name| name.strip_suffix('"'));
-        let other = bare.map_or_else(|| format!("\"{name}\"{whose}"), |bare| format!("{bare}{whose}"));
+        let other =
+            bare.map_or_else(|| format!("\"{name}\"{user_suffix}"), |bare| format!("{bare}{user_suffix}"));
         let other = Key { topic: key.topic, name: other.into() };
         if !self.entries.contains_key(&key) && self.entries.contains_key(&other) { other } else { key }
     }
@@ -128,8 +129,8 @@ impl Ledger {
         match self.entries.get_mut(key) {
             None => {
                 self.make_room(key, self.fullness());
-                if let Some(room_in) = self.full_for(now_ms, key) {
-                    return Claim::Full(room_in);
+                if let Some(retry_in) = self.full_for(now_ms, key) {
+                    return Claim::Full(retry_in);
                 }
                 let entry =
                     Entry { fingerprint, begun: None, late_by_ms: 0, places: None, is_under_way: true };
@@ -203,8 +204,8 @@ impl Ledger {
     fn full_for(&self, now_ms: i64, key: &Key) -> Option<Duration> {
         let is_full = self.bytes + bytes_of(key) > self.fullness();
         let oldest = self.ages.first().map_or(now_ms, |(at_ms, _)| *at_ms);
-        let room_at = if is_full { at_ms_plus_kept(oldest) } else { now_ms };
-        let left = room_at.max(self.lacks_until_ms).saturating_sub(now_ms);
+        let free_at = if is_full { at_ms_plus_kept(oldest) } else { now_ms };
+        let left = free_at.max(self.lacks_until_ms).saturating_sub(now_ms);
         u64::try_from(left).ok().filter(|&left| left > 0).map(Duration::from_millis)
     }
 
@@ -399,11 +400,11 @@ mod tests {
     #[test]
     fn lines_go_with_their_journal_and_keys_stay() {
         let mut ledger = Ledger::default();
-        let (former, next) = (TopicId([8; 16]), TopicId([9; 16]));
-        ledger.handle_opened(former);
+        let (previous, next) = (TopicId([8; 16]), TopicId([9; 16]));
+        ledger.handle_opened(previous);
         ledger.learn(0, key("a"), begun(0), Some(Offset(5)));
         ledger.learn(0, key("b"), begun(0), None);
-        ledger.handle_opened(former);
+        ledger.handle_opened(previous);
         assert_eq!(ledger.claim(1, &key("a"), 7), Claim::Done(Offset(5)));
         ledger.handle_opened(next);
         assert_eq!(ledger.claim(1, &key("a"), 7), Claim::Done(LINE_GONE), "something else stands there now");
@@ -424,8 +425,8 @@ mod tests {
             (0..9).for_each(|_| ledger.release(&key, None));
         }
         assert_eq!((ledger.entries.len(), ledger.ages.len(), ledger.bytes), (15, 15, 15 * one));
-        let room_in = Duration::from_millis(HOUR_MS as u64 - 20);
-        assert_eq!(ledger.claim(20, &key("new"), 7), Claim::Full(room_in));
+        let retry_in = Duration::from_millis(HOUR_MS as u64 - 20);
+        assert_eq!(ledger.claim(20, &key("new"), 7), Claim::Full(retry_in));
         assert_eq!(ledger.claim(20, &key("003"), 7), Claim::Again(begun(3)), "it is known all the same");
 
         // Others have begun more before they heard of it. What finds no room must not be taken for new later.

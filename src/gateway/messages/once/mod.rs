@@ -25,7 +25,7 @@ use crate::problem::Problem;
 /// Maximum length of a key.
 const KEY_BYTES_MAX: usize = 255;
 /// The retry delay for a request whose key is in progress.
-const AGAIN_AFTER: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The idempotency keys of requests, and their outcomes.
 #[derive(Debug, Default)]
@@ -39,7 +39,7 @@ pub(crate) struct Once {
 
 /// The state of a request with a key before its records are sent.
 #[derive(Debug)]
-enum Standing {
+enum KeyState {
     /// The records will use a producer id that this node has chosen.
     Ours(Begun),
     /// The records may already have been sent under this id, by another node or before a restart.
@@ -109,7 +109,7 @@ impl Once {
             Claim::New | Claim::Again(_) => {
                 let is_new = claim == Claim::New;
                 match self.begin(clients.node, journal, &key, &known, (fingerprint, is_new)).await {
-                    Ok(standing) => self.send(clients, journal, topic, &key, standing, records).await,
+                    Ok(state) => self.send(clients, journal, topic, &key, state, records).await,
                     Err(problem) => {
                         self.ledger().release(&key, None);
                         Err(self.reconsider(problem).await)
@@ -126,13 +126,13 @@ impl Once {
         journal: &Journal,
         topic: &str,
         key: &Key,
-        standing: Standing,
+        state: KeyState,
         records: &mut [NewRecord],
     ) -> Result<Answered, Problem> {
-        let (begun, is_ours) = match standing {
-            Standing::Ours(begun) => (begun, true),
-            Standing::Begun(begun) => (begun, false),
-            Standing::Done(line) => {
+        let (begun, is_ours) = match state {
+            KeyState::Ours(begun) => (begun, true),
+            KeyState::Begun(begun) => (begun, false),
+            KeyState::Done(line) => {
                 self.ledger().release(key, None);
                 return before(node, journal, key, Some(line)).await;
             }
@@ -210,7 +210,7 @@ impl Once {
         key: &Key,
         topic: &Topic,
         (fingerprint, is_new): (u64, bool),
-    ) -> Result<Standing, Problem> {
+    ) -> Result<KeyState, Problem> {
         let mut ours = None;
         if is_new {
             let idle = self.identities.lock().unwrap_or_else(PoisonError::into_inner).pop();
@@ -238,7 +238,7 @@ impl Once {
             return Err(Problem::unavailable("keys of requests cannot be read now"));
         };
         if ours == Some(begun.identity) {
-            return Ok(Standing::Ours(begun));
+            return Ok(KeyState::Ours(begun));
         }
         if let Some(unused) = ours {
             self.reuse(unused);
@@ -246,7 +246,7 @@ impl Once {
         if begun.fingerprint != fingerprint {
             return Err(refusal(&Claim::Reused));
         }
-        Ok(line.map_or(Standing::Begun(begun), Standing::Done))
+        Ok(line.map_or(KeyState::Begun(begun), KeyState::Done))
     }
 
     /// Keeps a producer id for another request, with a new epoch that fences any earlier sender.
@@ -305,11 +305,11 @@ fn refusal(claim: &Claim) -> Problem {
     match claim {
         Claim::UnderWay => {
             let detail = "a request with this Idempotency-Key is under way; its answer is there in a moment";
-            Problem::new(StatusCode::CONFLICT, "under_way", detail).retry_after(AGAIN_AFTER)
+            Problem::new(StatusCode::CONFLICT, "under_way", detail).retry_after(RETRY_DELAY)
         }
-        Claim::Full(room_in) => {
+        Claim::Full(retry_in) => {
             let detail = "too many requests had an Idempotency-Key within the last hour";
-            Problem::new(StatusCode::TOO_MANY_REQUESTS, "over_budget", detail).retry_after(*room_in)
+            Problem::new(StatusCode::TOO_MANY_REQUESTS, "over_budget", detail).retry_after(*retry_in)
         }
         _ => {
             let detail = "this Idempotency-Key was used for another request; use a new one for each";
@@ -354,8 +354,8 @@ mod tests {
             let here = Once::default();
             let journal = here.journal(client).await.unwrap();
             assert_eq!(here.ledger().claim(now_ms(), &key, 7), Claim::Again(begun));
-            let standing = here.begin(client, &journal, &key, &topic, (7, false)).await.unwrap();
-            assert!(matches!(standing, Standing::Begun(_)), "{standing:?}");
+            let state = here.begin(client, &journal, &key, &topic, (7, false)).await.unwrap();
+            assert!(matches!(state, KeyState::Begun(_)), "{state:?}");
             // and the other one finishes, and uses the producer id again.
             there.write(&key, &begun, Some(&[(0, Some(5))])).await.unwrap();
             let later = client.resume_producer(producers::config(), identity.next().unwrap());
@@ -363,7 +363,7 @@ mod tests {
 
             let mut records = [NewRecord { value: Some(b"tea".to_vec()), ..NewRecord::default() }];
             let clients = Clients { node: client, caller: client };
-            let answered = here.send(clients, &journal, TOPIC, &key, standing, &mut records).await.unwrap();
+            let answered = here.send(clients, &journal, TOPIC, &key, state, &mut records).await.unwrap();
             assert!(
                 matches!(&answered, Answered::Before(places) if *places == [(0, Some(5))]),
                 "{answered:?}"

@@ -87,8 +87,8 @@ impl ShardHost {
                 Ok(Verdict::New) => {
                     let (node, site) = (applicant.application.node, applicant.application.site);
                     let number = self.requests.insert(Waiting::Admission(Admitting { connection, disk }));
-                    let wish = LayoutChange::Admit { node, disk, site, at: now.wall };
-                    self.send_command(number, Command::Layout(wish), effects);
+                    let change = LayoutChange::Admit { node, disk, site, at: now.wall };
+                    self.send_command(number, Command::Layout(change), effects);
                 }
                 Err(refused) => self.state.turn_applicant_down(connection, refused, effects),
             }

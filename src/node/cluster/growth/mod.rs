@@ -44,7 +44,7 @@ use steward::Steward;
 /// Interval between two checks of the moves. A node in a cluster runs an iteration at least this often anyway.
 const LOOKED_AT_EVERY: Duration = Duration::from_millis(90);
 /// Interval between two of the more expensive checks.
-const COUNTED_EVERY: Duration = Duration::from_secs(1);
+const FULL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// One shard's state for membership changes and partition moves.
 #[derive(Debug, Default)]
@@ -123,7 +123,7 @@ impl ShardHost {
             return;
         }
         self.state.growth.looked_at = now.mono;
-        let counts = now.mono >= self.state.growth.counted_at + COUNTED_EVERY;
+        let counts = now.mono >= self.state.growth.counted_at + FULL_CHECK_INTERVAL;
         if counts {
             self.state.growth.counted_at = now.mono;
             self.state.share_throttle();
@@ -160,8 +160,8 @@ impl ShardHost {
         self.state.tell_of_layout(change);
     }
 
-    fn post_growth(&mut self, to: ShardId, line: GrowthPost) {
-        self.peers.metadata_post.push(to, MetadataPost::Growth(line));
+    fn post_growth(&mut self, to: ShardId, message: GrowthPost) {
+        self.peers.metadata_post.push(to, MetadataPost::Growth(message));
     }
 
     fn post_growth_to_others(&mut self, line: impl Fn() -> GrowthPost) {
@@ -177,10 +177,10 @@ impl ShardHost {
         &mut self,
         now: Mono,
         from: ShardId,
-        line: GrowthPost,
+        message: GrowthPost,
         effects: &mut Effects<Mail>,
     ) {
-        match line {
+        match message {
             GrowthPost::Found => self.wake_cluster(now),
             GrowthPost::Durable(edition) => self.state.growth.relocation.note_durable(edition),
             GrowthPost::Dismissed => self.end_as_dismissed(effects),
@@ -193,7 +193,7 @@ impl ShardHost {
 
     /// Asks the leaders of these partitions, on any node, to hand leadership to the preferred replicas.
     pub(crate) fn ask_to_give_way(&mut self, partitions: &[PartitionId]) {
-        let mut asked = BTreeMap::<Peer, Vec<PartitionId>>::new();
+        let mut by_leader = BTreeMap::<Peer, Vec<PartitionId>>::new();
         for &id in partitions {
             let leader = match self.state.leader(id).0 {
                 Some(node) if node == self.state.identity.node => {
@@ -201,9 +201,9 @@ impl ShardHost {
                 }
                 leader => leader.and_then(|node| self.state.counterpart(node, id)),
             };
-            leader.into_iter().for_each(|leader| asked.entry(leader).or_default().push(id));
+            leader.into_iter().for_each(|leader| by_leader.entry(leader).or_default().push(id));
         }
-        for (leader, partitions) in asked {
+        for (leader, partitions) in by_leader {
             if leader.node != self.state.identity.node {
                 // If this is lost, the waiting request times out.
                 self.send_to_any(leader, None, encode(Kind::GiveWay, &GiveWay { partitions }, []));

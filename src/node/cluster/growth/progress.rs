@@ -117,11 +117,11 @@ impl ShardHost {
             let (needs_permit, is_done) = (stage == Stage::NeedsPermit, stage == Stage::Done);
             MoveReport { partition, serial, epoch, needs_permit, is_done, bytes_left, waits_for }
         };
-        let told = cluster
+        let reported = cluster
             .replicas
             .moves(&self.state.store)
             .filter(|status| of_all || status.stage != Stage::Working);
-        let reports: Vec<MoveReport> = told.map(report).collect();
+        let reports: Vec<MoveReport> = reported.map(report).collect();
         if reports.is_empty() {
             return;
         }

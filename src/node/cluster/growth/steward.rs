@@ -22,7 +22,7 @@ use crate::host::requests::Waiting;
 use crate::peer::{Kind, Links, Peer, PeerFrame, encode};
 
 /// Maximum number of partitions that the cluster moves automatically at a time, and whose leaders are permitted elections at once.
-const AT_A_TIME: usize = 256;
+const CONCURRENT_MOVES_MAX: usize = 256;
 /// Maximum number of moves that one record ends.
 const ENDED_AT_ONCE: usize = 4_096;
 
@@ -60,16 +60,16 @@ impl ShardHost {
         log_protocol_versions(self);
         // A plan must be based on all earlier decisions.
         let plans = plans && self.state.controller.as_ref().is_some_and(Controller::is_idle);
-        let wish = self.state.recovery_to_record(now.wall).or_else(|| {
-            let wish = || self.state.departure(plans).or_else(|| self.state.next_moves(plans));
+        let change = self.state.recovery_to_record(now.wall).or_else(|| {
+            let change = || self.state.departure(plans).or_else(|| self.state.next_moves(plans));
             self.state
                 .is_controller()
-                .then(|| self.state.new_sites().or_else(wish).or_else(|| self.state.next_steps()))?
+                .then(|| self.state.new_sites().or_else(change).or_else(|| self.state.next_steps()))?
         });
-        if let Some(wish) = wish {
+        if let Some(change) = change {
             self.state.growth.steward.is_asking = true;
             let number = self.requests.insert(Waiting::Steward);
-            self.send_command(number, Command::Layout(wish), effects);
+            self.send_command(number, Command::Layout(change), effects);
         }
     }
 }
@@ -155,7 +155,7 @@ impl ShardState {
         };
         let permitted =
             steps(|report| report.needs_permit).filter(|(placed, step)| placed.lacks_permit(step));
-        let permitted: Vec<Step> = permitted.map(|(_, step)| step).take(AT_A_TIME).collect();
+        let permitted: Vec<Step> = permitted.map(|(_, step)| step).take(CONCURRENT_MOVES_MAX).collect();
         let done = steps(|report| report.is_done).filter(|(placed, step)| placed.ends_with(step));
         let done: Vec<Step> = done.map(|(_, step)| step).take(ENDED_AT_ONCE).collect();
         (!permitted.is_empty() || !done.is_empty()).then_some(LayoutChange::Advance { permitted, done })
@@ -175,8 +175,8 @@ impl ShardState {
     }
 
     fn next_moves(&self, plans: bool) -> Option<LayoutChange> {
-        let room = AT_A_TIME.saturating_sub(self.catalog.layout().moving().len());
-        let moves = plans.then(|| planning::plan(&self.catalog, |node| self.takes_copies(node), room))?;
+        let capacity = CONCURRENT_MOVES_MAX.saturating_sub(self.catalog.layout().moving().len());
+        let moves = plans.then(|| planning::plan(&self.catalog, |node| self.takes_copies(node), capacity))?;
         (!moves.is_empty()).then_some(LayoutChange::Move { moves, throttle: None, is_planned: true })
     }
 

@@ -182,11 +182,11 @@ impl Drop for Entry {
 /// Escapes characters that would let a name forge a log line or control a terminal.
 fn on_one_line(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
-    for letter in text.chars() {
-        if letter.is_control() || matches!(letter, '\u{2028}' | '\u{2029}') {
-            write!(line, "{}", letter.escape_default()).expect("writing to a string cannot fail");
+    for character in text.chars() {
+        if character.is_control() || matches!(character, '\u{2028}' | '\u{2029}') {
+            write!(line, "{}", character.escape_default()).expect("writing to a string cannot fail");
         } else {
-            line.push(letter);
+            line.push(character);
         }
     }
     line

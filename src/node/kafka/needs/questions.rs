@@ -117,34 +117,34 @@ pub(super) fn answers(broker: &mut impl Broker) -> String {
     for permitted in PERMITTED {
         prepare(broker);
         change(broker, permitted, true);
-        let told = ask_all(broker);
+        let results = ask_all(broker);
         change(broker, permitted, false);
         let title = if permitted.is_empty() { "nothing" } else { permitted };
         writeln!(text, "{title}:").expect("text takes text");
-        for (place, (question, answer)) in told.iter().enumerate() {
-            if first.get(place) != Some(&(*question, answer.clone())) {
-                writeln!(text, "  {question}: {answer}").expect("text takes text");
+        for (index, (label, answer)) in results.iter().enumerate() {
+            if first.get(index) != Some(&(*label, answer.clone())) {
+                writeln!(text, "  {label}: {answer}").expect("text takes text");
             }
         }
         if first.is_empty() {
-            first = told;
+            first = results;
         }
     }
     text
 }
 
 /// Returns the first responses that differ from Kafka's.
-pub(super) fn difference(told: &str) -> Option<String> {
+pub(super) fn difference(results: &str) -> Option<String> {
     let is_title = |line: &&str| !line.starts_with(' ');
     let mut title = "";
     let mut differences = Vec::new();
-    for (told, kafka) in told.lines().zip(KAFKA.lines()) {
+    for (results, kafka) in results.lines().zip(KAFKA.lines()) {
         title = Some(kafka).filter(is_title).unwrap_or(title);
-        if told != kafka {
-            differences.push(format!("with {title} {told:?}, and not {kafka:?}"));
+        if results != kafka {
+            differences.push(format!("with {title} {results:?}, and not {kafka:?}"));
         }
     }
-    if told.lines().count() != KAFKA.lines().count() {
+    if results.lines().count() != KAFKA.lines().count() {
         differences.push("there are more answers, or fewer".to_owned());
     }
     differences.truncate(10);
@@ -251,11 +251,11 @@ fn topic_id(broker: &mut impl Broker) -> TopicId {
 }
 
 fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
-    let mut told = Vec::new();
+    let mut results = Vec::new();
     let id = topic_id(broker);
     macro_rules! tell {
-        ($question:literal, $version:literal, $request:expr, $response:ty) => {
-            told.push(($question, summary(&ask!(broker, false, $version, $request, $response))))
+        ($label:literal, $version:literal, $request:expr, $response:ty) => {
+            results.push(($label, summary(&ask!(broker, false, $version, $request, $response))))
         };
     }
     let [orders, wishes, none] = TOPICS;
@@ -301,10 +301,10 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
     tell!("Metadata, no topic", 9, by_name(none), MetadataResponse<'_>);
     tell!("Metadata by id", 12, metadata(None, id), MetadataResponse<'_>);
     let all = MetadataRequest { topics: None, ..Default::default() };
-    told.push(("Metadata of all", is_told(&ask!(broker, false, 9, all, MetadataResponse<'_>), orders)));
+    results.push(("Metadata of all", is_told(&ask!(broker, false, 9, all, MetadataResponse<'_>), orders)));
 
-    told.push(("OffsetCommit", commit(broker, false, orders)));
-    told.push(("OffsetCommit, no topic", commit(broker, false, none)));
+    results.push(("OffsetCommit", commit(broker, false, orders)));
+    results.push(("OffsetCommit, no topic", commit(broker, false, none)));
     let offsets = |name: Option<&'static str>| {
         let topic = |name| offset_fetch::OffsetFetchRequestTopics { name, partition_indexes: vec![0] };
         let topics = name.map(|name| vec![topic(name)]);
@@ -314,7 +314,7 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
     tell!("OffsetFetch", 8, offsets(Some(orders)), offset_fetch::OffsetFetchResponse<'_>);
     tell!("OffsetFetch, no topic", 8, offsets(Some(none)), offset_fetch::OffsetFetchResponse<'_>);
     let all = ask!(broker, false, 8, offsets(None), offset_fetch::OffsetFetchResponse<'_>);
-    told.push(("OffsetFetch of all", format!("{} {}", summary(&all), is_told(&all, orders))));
+    results.push(("OffsetFetch of all", format!("{} {}", summary(&all), is_told(&all, orders))));
     let topics = vec![offset_fetch::OffsetFetchRequestTopic { name: orders, partition_indexes: vec![0] }];
     let one =
         offset_fetch::OffsetFetchRequest { group_id: billing, topics: Some(topics), ..Default::default() };
@@ -327,7 +327,7 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
     };
     tell!("FindCoordinator", 4, find(billing, 0), find_coordinator::FindCoordinatorResponse<'_>);
     let found = ask!(broker, false, 4, find(TRANSACTION, 1), find_coordinator::FindCoordinatorResponse<'_>);
-    told.push(("FindCoordinator of a transaction", is_denied(&found)));
+    results.push(("FindCoordinator of a transaction", is_denied(&found)));
 
     let join = join_group::JoinGroupRequest {
         group_id: billing,
@@ -357,7 +357,7 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
     tell!("DescribeGroups", 5, describe, describe_groups::DescribeGroupsResponse<'_>);
     let list = list_groups::ListGroupsRequest::default();
     let list = ask!(broker, false, 4, list, list_groups::ListGroupsResponse<'_>);
-    told.push(("ListGroups", format!("{} {}", summary(&list), is_told(&list, billing))));
+    results.push(("ListGroups", format!("{} {}", summary(&list), is_told(&list, billing))));
 
     let beat = |topics| consumer_group_heartbeat::ConsumerGroupHeartbeatRequest {
         group_id: readers,
@@ -395,7 +395,7 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
     };
     tell!("DeleteRecords", 2, delete(orders), delete_records::DeleteRecordsResponse<'_>);
     tell!("DeleteRecords, no topic", 2, delete(none), delete_records::DeleteRecordsResponse<'_>);
-    told.push(("InitProducerId", producer_id(broker, false)));
+    results.push(("InitProducerId", producer_id(broker, false)));
     let end = |topic| {
         let partition = offset_for_leader_epoch::OffsetForLeaderPartition::default();
         let topics =
@@ -406,7 +406,7 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
     tell!("OffsetForLeaderEpoch", 4, end(orders), EpochEnds<'_>);
     tell!("OffsetForLeaderEpoch, no topic", 4, end(none), EpochEnds<'_>);
 
-    for (question, resource_type, resource_name) in
+    for (label, resource_type, resource_name) in
         [("of a topic", 2, orders), ("of a group", 32, billing), ("of a broker", 4, "1")]
     {
         let resource = describe_configs::DescribeConfigsResource {
@@ -417,12 +417,12 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
         let describe =
             describe_configs::DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
         let answer = ask!(broker, false, 4, describe, describe_configs::DescribeConfigsResponse<'_>);
-        told.push((question, format!("DescribeConfigs {}", is_denied(&answer))));
+        results.push((label, format!("DescribeConfigs {}", is_denied(&answer))));
         let resource =
             alter_configs::AlterConfigsResource { resource_type, resource_name, ..Default::default() };
         let alter = alter_configs::AlterConfigsRequest { resources: vec![resource], validate_only: true };
         let answer = ask!(broker, false, 2, alter, alter_configs::AlterConfigsResponse<'_>);
-        told.push((question, format!("AlterConfigs {}", is_denied(&answer))));
+        results.push((label, format!("AlterConfigs {}", is_denied(&answer))));
         let resource = incremental_alter_configs::AlterConfigsResource {
             resource_type,
             resource_name,
@@ -434,7 +434,7 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
         };
         type Altered<'a> = incremental_alter_configs::IncrementalAlterConfigsResponse<'a>;
         let answer = ask!(broker, false, 1, alter, Altered<'_>);
-        told.push((question, format!("IncrementalAlterConfigs {}", is_denied(&answer))));
+        results.push((label, format!("IncrementalAlterConfigs {}", is_denied(&answer))));
     }
     let list = list_config_resources::ListConfigResourcesRequest::default();
     tell!("ListConfigResources", 1, list, list_config_resources::ListConfigResourcesResponse<'_>);
@@ -489,7 +489,7 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
     tell!("DescribeTopicPartitions", 0, describe(named(orders)), Partitions<'_>);
     tell!("DescribeTopicPartitions, no topic", 0, describe(named(none)), Partitions<'_>);
     let all = ask!(broker, false, 0, describe(vec![]), Partitions<'_>);
-    told.push(("DescribeTopicPartitions of all", is_told(&all, orders)));
+    results.push(("DescribeTopicPartitions of all", is_told(&all, orders)));
 
     let describe = describe_acls::DescribeAclsRequest {
         resource_type_filter: 2,
@@ -520,7 +520,7 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
     // The remaining requests may create or delete resources.
     let wish = MetadataRequest { allow_auto_topic_creation: true, ..by_name(wishes) };
     let wished = ask!(broker, false, 9, wish, MetadataResponse<'_>);
-    told.push(("Metadata that creates", is_denied(&wished)));
+    results.push(("Metadata that creates", is_denied(&wished)));
     let partitions = vec![offset_delete::OffsetDeleteRequestPartition { partition_index: 7 }];
     let topics = vec![offset_delete::OffsetDeleteRequestTopic { name: orders, partitions }];
     let delete = offset_delete::OffsetDeleteRequest { group_id: billing, topics };
@@ -535,9 +535,9 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
     type Deleted<'a> = delete_topics::DeleteTopicsResponse<'a>;
     tell!("DeleteTopics, no topic", 6, delete(Some(none), TopicId::default()), Deleted<'_>);
     let deleted = ask!(broker, false, 6, delete(None, id), Deleted<'_>);
-    told.push(("DeleteTopics by id", format!("{} {}", summary(&deleted), is_told(&deleted, orders))));
+    results.push(("DeleteTopics by id", format!("{} {}", summary(&deleted), is_told(&deleted, orders))));
     tell!("DeleteTopics", 6, delete(Some(orders), TopicId::default()), Deleted<'_>);
-    told
+    results
 }
 
 /// Reports whether a response mentions `name`.

@@ -18,10 +18,10 @@ impl Verifier<'_> {
         };
         match identity::find(&slots) {
             Ok(superblock) => {
-                for (place, slot) in slots.iter().enumerate() {
-                    match superblock::decode(slot, place) {
+                for (index, slot) in slots.iter().enumerate() {
+                    match superblock::decode(slot, index) {
                         Ok(_) | Err(SuperblockError::Empty) => {}
-                        Err(_) => self.tell_copy(SUPERBLOCK, place * SLOT_BYTES)?,
+                        Err(_) => self.tell_copy(SUPERBLOCK, index * SLOT_BYTES)?,
                     }
                 }
                 Ok(Some(superblock))
@@ -48,10 +48,10 @@ impl Verifier<'_> {
         };
         match checkpoint::choose(&slots[0], &slots[1]) {
             Ok(checkpoint) => {
-                for (place, slot) in slots.iter().enumerate() {
-                    match checkpoint::decode(slot, place) {
+                for (index, slot) in slots.iter().enumerate() {
+                    match checkpoint::decode(slot, index) {
                         Ok(_) | Err(CheckpointError::Empty) => {}
-                        Err(_) => self.tell_copy(CHECKPOINT, place * CHECKPOINT_SLOT_BYTES)?,
+                        Err(_) => self.tell_copy(CHECKPOINT, index * CHECKPOINT_SLOT_BYTES)?,
                     }
                 }
                 Ok(Some(checkpoint))

@@ -162,8 +162,8 @@ impl Verifier<'_> {
     fn check_top(&mut self) -> Result<(), Stopped> {
         match self.directory.list("") {
             Ok(names) => {
-                let strangers = names.into_iter().filter(|name| !EXPECTED.contains(&name.as_str()));
-                for name in strangers {
+                let foreign = names.into_iter().filter(|name| !EXPECTED.contains(&name.as_str()));
+                for name in foreign {
                     self.tell(unnamed(name, "not the broker's: it is left alone"))?;
                 }
                 Ok(())

@@ -12,7 +12,7 @@ use super::{Finding, FindingKind, Stopped, Verifier, describe_place};
 use crate::boot::directory::{DirectoryError, ReadDirectory};
 
 /// Bytes read at a time, unless a single batch is larger.
-const PIECE_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 /// The maximum batch size. A batch that claims more is damaged.
 const BATCH_BYTES_MAX: usize = 64 << 20;
 
@@ -30,7 +30,7 @@ struct Segment<'a> {
 }
 
 /// A chunk of a segment.
-struct Piece<'a> {
+struct Chunk<'a> {
     bytes: &'a [u8],
     /// Whether no valid data follows this chunk.
     is_last: bool,
@@ -38,7 +38,7 @@ struct Piece<'a> {
 
 /// The verification's position in a segment.
 #[derive(Clone, Copy, Debug)]
-struct Place {
+struct Cursor {
     position: u64,
     /// The next expected offset, or `None` after damage.
     expected: Option<Offset>,
@@ -52,7 +52,7 @@ struct Place {
 #[derive(Clone, Copy, Debug)]
 enum Progress {
     /// Verification continues at this position.
-    GoesOn(Place),
+    GoesOn(Cursor),
     /// All valid data is verified, with this size and CRC-32C.
     Whole { bytes: u64, crc: u32 },
     /// Verification reached the end after damage, or cannot continue.
@@ -132,19 +132,19 @@ impl Verifier<'_> {
             },
             None => None,
         };
-        let mut place =
-            Place { position: 0, expected: Some(extent.base), needed_bytes: HEADER_BYTES, crc: Some(0) };
+        let mut cursor =
+            Cursor { position: 0, expected: Some(extent.base), needed_bytes: HEADER_BYTES, crc: Some(0) };
         let segment = Segment { partition, extent, path: &path };
         loop {
-            let left = usize::try_from(extent.bytes.saturating_sub(place.position)).unwrap_or(usize::MAX);
-            let wanted = place.needed_bytes.max(PIECE_BYTES).min(left);
-            let bytes = match reader.read(self.directory, (&path, part.as_ref()), place.position, wanted) {
+            let left = usize::try_from(extent.bytes.saturating_sub(cursor.position)).unwrap_or(usize::MAX);
+            let wanted = cursor.needed_bytes.max(CHUNK_BYTES).min(left);
+            let bytes = match reader.read(self.directory, (&path, part.as_ref()), cursor.position, wanted) {
                 Ok(bytes) => bytes,
                 Err(error) => return self.tell_unreadable(&path, &error),
             };
-            let piece = Piece { bytes, is_last: wanted == left || bytes.len() < wanted };
-            match self.check_piece(&segment, &piece, place)? {
-                Progress::GoesOn(next) => place = next,
+            let chunk = Chunk { bytes, is_last: wanted == left || bytes.len() < wanted };
+            match self.check_piece(&segment, &chunk, cursor)? {
+                Progress::GoesOn(next) => cursor = next,
                 Progress::Whole { bytes, crc } => return self.check_index(&segment, bytes, crc),
                 Progress::Over => return Ok(()),
             }
@@ -220,18 +220,18 @@ impl Verifier<'_> {
     fn check_piece(
         &mut self,
         segment: &Segment<'_>,
-        piece: &Piece<'_>,
-        place: Place,
+        chunk: &Chunk<'_>,
+        cursor: Cursor,
     ) -> Result<Progress, Stopped> {
-        let mut scan = Scan::new(piece.bytes, place.position, place.expected);
-        let mut before = place.crc;
+        let mut scan = Scan::new(chunk.bytes, cursor.position, cursor.expected);
+        let mut before = cursor.crc;
         // Data past the end of a truncated segment is ignored.
         while scan.expected().is_none_or(|expected| expected < segment.extent.end) {
             let Some(batch) = scan.next() else { break };
             if batch.header.base_offset >= segment.extent.end {
                 return Ok(Progress::Over);
             }
-            let position = place.position + batch.range.start as u64;
+            let position = cursor.position + batch.range.start as u64;
             match segment.why_misplaced(&batch.header) {
                 Some(reason) => {
                     before = None;
@@ -244,19 +244,19 @@ impl Verifier<'_> {
                 }
             }
         }
-        let position = place.position + scan.consumed_bytes() as u64;
-        let crc = before.map(|crc| crc32c::crc32c_append(crc, &piece.bytes[..scan.consumed_bytes()]));
-        let next = Place { position, expected: scan.expected(), needed_bytes: HEADER_BYTES, crc };
-        let rest = &piece.bytes[scan.consumed_bytes()..];
+        let position = cursor.position + scan.consumed_bytes() as u64;
+        let crc = before.map(|crc| crc32c::crc32c_append(crc, &chunk.bytes[..scan.consumed_bytes()]));
+        let next = Cursor { position, expected: scan.expected(), needed_bytes: HEADER_BYTES, crc };
+        let rest = &chunk.bytes[scan.consumed_bytes()..];
         let reason = match scan.end() {
             None => {
                 return Ok(crc.map_or(Progress::Over, |crc| Progress::Whole { bytes: position, crc }));
             }
-            Some(ScanEnd::Done) if !piece.is_last => return Ok(Progress::GoesOn(next)),
+            Some(ScanEnd::Done) if !chunk.is_last => return Ok(Progress::GoesOn(next)),
             Some(ScanEnd::Incomplete { needed_bytes })
-                if !piece.is_last && needed_bytes <= BATCH_BYTES_MAX =>
+                if !chunk.is_last && needed_bytes <= BATCH_BYTES_MAX =>
             {
-                return Ok(Progress::GoesOn(Place { needed_bytes, ..next }));
+                return Ok(Progress::GoesOn(Cursor { needed_bytes, ..next }));
             }
             Some(ScanEnd::Incomplete { needed_bytes }) => {
                 format!("a batch of {needed_bytes} bytes begins where the segment has {} left", rest.len())
@@ -269,7 +269,7 @@ impl Verifier<'_> {
                 if let Ok(header) = BatchHeader::parse(rest) {
                     self.tell_batch(segment, position, &header, &reason.to_string())?;
                     let position = position + u64::from(header.length);
-                    let next = Place { position, expected: None, needed_bytes: HEADER_BYTES, crc: None };
+                    let next = Cursor { position, expected: None, needed_bytes: HEADER_BYTES, crc: None };
                     let goes_on = position < segment.extent.bytes;
                     return Ok(if goes_on { Progress::GoesOn(next) } else { Progress::Over });
                 }

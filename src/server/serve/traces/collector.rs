@@ -65,16 +65,17 @@ impl Collector {
     /// Sends spans and returns how many of them were rejected.
     pub(super) async fn send(&mut self, body: Bytes) -> Result<u64, Failure> {
         let silent = || Failure::passing(format!("no answer within {} s", ANSWER_WITHIN.as_secs()));
-        let (connection, answer) = tokio::time::timeout(ANSWER_WITHIN, self.exchange(body))
+        let (connection, response) = tokio::time::timeout(ANSWER_WITHIN, self.exchange(body))
             .await
             .unwrap_or_else(|_| Err(silent()))?;
         // The spans were accepted, even if reading the rest of the response fails.
-        let Ok(Ok(answer)) = tokio::time::timeout(ANSWER_WITHIN, to_bytes(answer, ANSWER_BYTES_MAX)).await
+        let Ok(Ok(response)) =
+            tokio::time::timeout(ANSWER_WITHIN, to_bytes(response, ANSWER_BYTES_MAX)).await
         else {
             return Ok(0);
         };
         self.connection = Some(connection);
-        Ok(otlp::rejected(&answer))
+        Ok(otlp::rejected(&response))
     }
 
     /// Sends the request and waits for a success status.
@@ -91,13 +92,14 @@ impl Collector {
             .expect("path and host are parts of a URL");
         request.headers_mut().extend(self.settings.headers.clone());
         connection.requests.ready().await.map_err(Failure::passing)?;
-        let (head, answer) =
+        let (head, response) =
             connection.requests.send_request(request).await.map_err(Failure::passing)?.into_parts();
         if !head.status.is_success() {
-            let asked = head.headers.get(RETRY_AFTER).and_then(|seconds| seconds.to_str().ok()?.parse().ok());
-            return Err(refusal(head.status, Duration::from_secs(asked.unwrap_or(0))));
+            let requested_delay =
+                head.headers.get(RETRY_AFTER).and_then(|seconds| seconds.to_str().ok()?.parse().ok());
+            return Err(refusal(head.status, Duration::from_secs(requested_delay.unwrap_or(0))));
         }
-        Ok((connection, Body::new(answer)))
+        Ok((connection, Body::new(response)))
     }
 
     async fn connect(&self) -> Result<Connection, Failure> {
@@ -122,15 +124,15 @@ impl Collector {
 }
 
 /// Builds the failure for an error status. OTLP defines four statuses as retryable.
-fn refusal(status: StatusCode, asked: Duration) -> Failure {
+fn refusal(status: StatusCode, requested_delay: Duration) -> Failure {
     let advice = match status.as_u16() {
         401 | 403 => "; --traces-headers-file gives it a login",
         404 | 405 | 415 => "; --traces takes the address for OTLP over HTTP, mostly port 4318",
         _ => "",
     };
-    let may_pass = matches!(status.as_u16(), 429 | 502 | 503 | 504);
+    let is_retryable = matches!(status.as_u16(), 429 | 502 | 503 | 504);
     Failure {
         words: format!("it answers {status}{advice}"),
-        retry_after: may_pass.then(|| asked.min(RETRY_AFTER_MAX)),
+        retry_after: is_retryable.then(|| requested_delay.min(RETRY_AFTER_MAX)),
     }
 }

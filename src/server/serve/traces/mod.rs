@@ -32,7 +32,7 @@ const RETRIES_AFTER: [Duration; 2] = [Duration::from_secs(1), Duration::from_sec
 /// How long a stopping node keeps sending.
 const LAST_SPANS_WITHIN: Duration = Duration::from_millis(500);
 /// Minimum interval between warnings about a flapping collector.
-const TOLD_EVERY: Duration = Duration::from_secs(300);
+const WARN_INTERVAL: Duration = Duration::from_secs(300);
 
 /// The node's handle to the exporter thread. Dropping it sends the remaining spans, within a short timeout, and stops the thread.
 #[derive(Debug)]
@@ -108,9 +108,9 @@ impl Drop for Exporter {
 
 impl Export {
     async fn run(mut self) {
-        let mut goes_on = true;
-        while goes_on {
-            goes_on = self.pause(EXPORTED_EVERY).await;
+        let mut is_running = true;
+        while is_running {
+            is_running = self.pause(EXPORTED_EVERY).await;
             let mut is_full = true;
             while is_full {
                 let spans: Vec<Span> = self.queue.try_iter().take(SPANS_MAX).collect();
@@ -131,8 +131,8 @@ impl Export {
         let (body, count) = (Bytes::from(self.encoder.encode(spans, zero_nanos())), spans.len() as u64);
         let mut outcome = self.collector.send(body.clone()).await;
         for wait in RETRIES_AFTER {
-            let Err(Failure { retry_after: Some(asked), .. }) = outcome else { break };
-            if !self.pause(wait.max(asked)).await {
+            let Err(Failure { retry_after: Some(requested), .. }) = outcome else { break };
+            if !self.pause(wait.max(requested)).await {
                 break;
             }
             outcome = self.collector.send(body.clone()).await;
@@ -154,10 +154,10 @@ impl Export {
                 *is_over = true;
                 info!("the collector at {collector} takes spans again");
             }
-            (Some(problem), told)
-                if told.is_none_or(|(at, is_over)| is_over && at.elapsed() >= TOLD_EVERY) =>
+            (Some(problem), last_warning)
+                if last_warning.is_none_or(|(at, is_over)| is_over && at.elapsed() >= WARN_INTERVAL) =>
             {
-                *told = Some((Instant::now(), false));
+                *last_warning = Some((Instant::now(), false));
                 warn!(
                     "spans are dropped until the collector at {collector} takes them, records are not affected: {problem}"
                 );

@@ -42,7 +42,7 @@ pub struct OutputsReport {
 ///
 /// # Errors
 /// Fails if a trial cannot be run, or if a machine-readable document has lost a field.
-pub fn run(untrue: Untrue, only: Option<&str>) -> Result<OutputsReport, CommandsError> {
+pub fn run(on_mismatch: Untrue, only: Option<&str>) -> Result<OutputsReport, CommandsError> {
     let mut report = OutputsReport::default();
     let is_wanted =
         |path: &PathBuf| only.is_none_or(|only| path.file_stem().is_some_and(|name| name == only));
@@ -66,11 +66,11 @@ pub fn run(untrue: Untrue, only: Option<&str>) -> Result<OutputsReport, Commands
                     kept.command
                 )));
             }
-            if untrue == Untrue::Told && !documents::is_kept(kept, said) {
+            if on_mismatch == Untrue::Told && !documents::is_kept(kept, said) {
                 report.differences.push(format!("{name}: expected\n{kept}but it was\n{said}"));
             }
         }
-        if untrue == Untrue::Written {
+        if on_mismatch == Untrue::Written {
             fs::write(&path, said.to_string()).map_err(CommandsError::io("writing a transcript"))?;
         }
     }

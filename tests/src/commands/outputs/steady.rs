@@ -63,9 +63,9 @@ impl Steady {
             steady.push_str(&rest[..start]);
             rest = &rest[start..];
             let end = rest.find(|next: char| !next.is_ascii_alphanumeric() && next != '-' && next != '.');
-            let (word, behind) = rest.split_at(end.unwrap_or(rest.len()));
-            steady.push_str(word_for(word, behind));
-            rest = behind;
+            let (word, following) = rest.split_at(end.unwrap_or(rest.len()));
+            steady.push_str(word_for(word, following));
+            rest = following;
         }
         steady + rest
     }
@@ -96,7 +96,7 @@ fn behind_log_time(line: &str) -> Option<&str> {
 }
 
 /// Returns the placeholder for `word`, or the word itself if it does not vary.
-fn word_for<'a>(word: &'a str, behind: &str) -> &'a str {
+fn word_for<'a>(word: &'a str, following: &str) -> &'a str {
     let is_number = word.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
     if is_uuid(word) {
         "UUID"
@@ -104,7 +104,7 @@ fn word_for<'a>(word: &'a str, behind: &str) -> &'a str {
         "VERSION"
     } else if is_number && word.len() == TIME_DIGITS {
         "TIME"
-    } else if is_number && behind.starts_with(" ms") {
+    } else if is_number && following.starts_with(" ms") {
         "N"
     } else {
         word

@@ -36,8 +36,8 @@ const DECOMPRESSED_BYTES_MAX: usize = 256 * 1024;
 pub(in crate::fuzz) fn run(input: &[u8]) -> Verdict {
     let mut rest = input;
     let understood = Session::new().run(|request| {
-        let answer = take_frame(&mut rest)?;
-        Some(addressed(answer, request))
+        let response = take_frame(&mut rest)?;
+        Some(addressed(response, request))
     });
     if understood == Understood::default() { Verdict::Refused } else { Verdict::Accepted }
 }
@@ -49,13 +49,13 @@ pub(in crate::fuzz) fn seeds() -> Vec<Vec<u8>> {
 
 /// The answers of one session, as they came, and what the client made of them.
 fn recorded(codec: Codec) -> (Vec<u8>, Understood) {
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     let understood = Session::new().run(|request| {
-        let answer = sound_answer(request, codec)?;
-        answers.extend_from_slice(&answer);
-        Some(answer)
+        let response = sound_answer(request, codec)?;
+        responses.extend_from_slice(&response);
+        Some(response)
     });
-    (answers, understood)
+    (responses, understood)
 }
 
 /// The frame that the bytes begin with, or all of them where no frame can be told.
@@ -73,13 +73,13 @@ fn take_frame(rest: &mut &[u8]) -> Option<Vec<u8>> {
 }
 
 /// The frame as the answer to that request.
-fn addressed(mut answer: Vec<u8>, request: &FrameHeader) -> Vec<u8> {
-    if answer.len() >= HEADER_BYTES {
-        answer[2..4].copy_from_slice(&request.api.to_le_bytes());
-        answer[8..12].copy_from_slice(&request.correlation.to_le_bytes());
-        seal(&mut answer);
+fn addressed(mut response: Vec<u8>, request: &FrameHeader) -> Vec<u8> {
+    if response.len() >= HEADER_BYTES {
+        response[2..4].copy_from_slice(&request.api.to_le_bytes());
+        response[8..12].copy_from_slice(&request.correlation.to_le_bytes());
+        seal(&mut response);
     }
-    answer
+    response
 }
 
 /// A client with something to do, and what came of it.
@@ -142,20 +142,20 @@ impl Session {
     fn run(mut self, mut answer: impl FnMut(&FrameHeader) -> Option<Vec<u8>>) -> Understood {
         let mut deadlines = 0;
         loop {
-            let mut asked = VecDeque::new();
+            let mut pending_requests = VecDeque::new();
             while let Some(effect) = self.core.poll_effect(self.now) {
-                self.carry_out(effect, &mut asked);
+                self.carry_out(effect, &mut pending_requests);
             }
             self.listen();
             self.use_topic();
-            if asked.is_empty() {
+            if pending_requests.is_empty() {
                 let Some(at) = self.core.deadline(self.now).filter(|_| deadlines < DEADLINES_MAX) else {
                     return self.understood;
                 };
                 self.now = at.max(self.now + Duration::from_nanos(1));
                 deadlines += 1;
             }
-            for (connection, request) in asked {
+            for (connection, request) in pending_requests {
                 let Some(bytes) = answer(&request) else {
                     self.core.handle_closed(self.now, connection, "no answers are left".to_owned());
                     self.listen();
@@ -168,11 +168,11 @@ impl Session {
         }
     }
 
-    fn carry_out(&mut self, effect: Effect, asked: &mut VecDeque<(ConnectionId, FrameHeader)>) {
+    fn carry_out(&mut self, effect: Effect, pending_requests: &mut VecDeque<(ConnectionId, FrameHeader)>) {
         match effect {
             Effect::Connect { connection, .. } => self.core.handle_connected(self.now, connection),
             Effect::Send { connection, segments } => {
-                asked.extend(requests(&segments).map(|request| (connection, request)));
+                pending_requests.extend(requests(&segments).map(|request| (connection, request)));
                 self.core.handle_sent(connection);
             }
             Effect::Close { .. } => {}

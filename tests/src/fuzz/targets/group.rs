@@ -85,10 +85,10 @@ pub(in crate::fuzz) fn seal_all(input: &mut [u8]) {
     }
 }
 
-fn u32_at(bytes: &[u8], place: usize) -> usize {
-    bytes[place..place + 4].iter().rev().fold(0, |number, &byte| number << 8 | usize::from(byte))
+fn u32_at(bytes: &[u8], position: usize) -> usize {
+    bytes[position..position + 4].iter().rev().fold(0, |number, &byte| number << 8 | usize::from(byte))
 }
 
-fn put_crc(bytes: &mut [u8], place: usize, crc: u32) {
-    bytes[place..place + 4].copy_from_slice(&crc.to_le_bytes());
+fn put_crc(bytes: &mut [u8], position: usize, crc: u32) {
+    bytes[position..position + 4].copy_from_slice(&crc.to_le_bytes());
 }

@@ -166,8 +166,8 @@ impl Index {
     }
 
     /// Returns the position of the entry before the given one, or the segment's start if there is none.
-    fn position_before(&self, place: usize) -> u64 {
-        place.checked_sub(1).map_or(0, |place| self.entries[place].position)
+    fn position_before(&self, entry_index: usize) -> u64 {
+        entry_index.checked_sub(1).map_or(0, |entry_index| self.entries[entry_index].position)
     }
 }
 

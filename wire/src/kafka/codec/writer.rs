@@ -164,10 +164,10 @@ impl Encoded {
         assert!(self.places.is_empty(), "records that are sent apart belong into this frame");
         let mut pieces = Vec::with_capacity(2 * self.pieces.len() + 1);
         let mut sent = 0;
-        for (place, piece) in self.pieces {
-            if sent < place {
-                pieces.push(self.bytes.slice(sent..place));
-                sent = place;
+        for (position, piece) in self.pieces {
+            if sent < position {
+                pieces.push(self.bytes.slice(sent..position));
+                sent = position;
             }
             pieces.push(piece);
         }
@@ -187,12 +187,12 @@ impl Encoded {
         assert!(self.pieces.is_empty(), "no message has records and a long array");
         let mut pieces = Vec::with_capacity(2 * self.places.len() + 1);
         let mut sent = 0;
-        for (&place, records) in self.places.iter().zip(records) {
+        for (&position, records) in self.places.iter().zip(records) {
             let mut records = records.into_iter().peekable();
             if records.peek().is_some() {
-                pieces.push(piece(self.bytes.slice(sent..place)));
+                pieces.push(piece(self.bytes.slice(sent..position)));
                 pieces.extend(records);
-                sent = place;
+                sent = position;
             }
         }
         if sent < self.bytes.len() {

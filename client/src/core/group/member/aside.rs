@@ -60,9 +60,9 @@ impl Member {
     pub(crate) fn handle_heartbeat_aside(
         &mut self,
         now: Duration,
-        heard: Result<GroupResponse, ClientError>,
+        response: Result<GroupResponse, ClientError>,
     ) {
-        match heard.map(|heard| (heard.error, GroupErrorCode::from_number(heard.error))) {
+        match response.map(|response| (response.error, GroupErrorCode::from_number(response.error))) {
             Ok((0, _)) => self.hear(now),
             Ok((_, Some(code))) if is_of_rebalance(code) => self.hear(now),
             Ok((_, Some(code))) if !is_passing(code) => self.lose(code),

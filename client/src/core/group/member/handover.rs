@@ -181,8 +181,8 @@ impl Member {
 
     /// Applies a new assignment: releases the partitions missing from it and returns the new ones. A release in progress continues even if
     /// the partition is assigned again.
-    pub(super) fn take_share(&mut self, now: Duration, mut share: Vec<Partition>) -> Vec<Partition> {
-        let stays: BTreeSet<&Partition> = share.iter().collect();
+    pub(super) fn take_share(&mut self, now: Duration, mut assignment: Vec<Partition>) -> Vec<Partition> {
+        let stays: BTreeSet<&Partition> = assignment.iter().collect();
         let mut going = self.partitions();
         going.retain(|partition| !stays.contains(partition));
         if !going.is_empty() {
@@ -192,8 +192,8 @@ impl Member {
         if self.handover.is_broken {
             self.handover.join_by(now + GONE_FOR);
         }
-        share.retain(|partition| !self.places.has(partition));
-        share
+        assignment.retain(|partition| !self.places.has(partition));
+        assignment
     }
 
     pub(super) fn give_back(&mut self, partitions: Vec<Partition>) {

@@ -292,8 +292,8 @@ impl Member {
     pub(crate) fn commit_upto(&mut self, partition: &Partition, next: Offset) -> Result<(), ClientError> {
         if !self.places.finish_upto(partition, next) {
             // Make a repeated attempt non-retriable, or an application that retries every retriable error would loop forever.
-            let asked = Some((partition.clone(), next));
-            let is_repeated = core::mem::replace(&mut self.refused_last, asked.clone()) == asked;
+            let requested = Some((partition.clone(), next));
+            let is_repeated = core::mem::replace(&mut self.refused_last, requested.clone()) == requested;
             return Err(if is_repeated { self.refusal(GroupErrorCode::UnknownMember) } else { self.lost() });
         }
         self.wants_commit = true;

@@ -152,8 +152,8 @@ impl Member {
         self.times.look_at = now + if self.waits_for_leaders(now) { SOUGHT_EVERY } else { COUNTED_EVERY };
     }
 
-    pub(crate) fn handle_heartbeat(&mut self, now: Duration, heard: Result<GroupResponse, ClientError>) {
-        let code = match heard {
+    pub(crate) fn handle_heartbeat(&mut self, now: Duration, response: Result<GroupResponse, ClientError>) {
+        let code = match response {
             Ok(GroupResponse { error: 0 }) => return self.hear(now),
             Ok(GroupResponse { error }) => GroupErrorCode::from_number(error),
             Err(error) if error.fault() == Fault::Retriable => Some(GroupErrorCode::Unavailable),
@@ -188,7 +188,7 @@ impl Member {
             code => Err(self.refusal(code.unwrap_or(GroupErrorCode::Unavailable))),
         });
         let is_last = matches!(self.phase, Phase::Committing);
-        let told = match outcome {
+        let reported = match outcome {
             Ok(results) => {
                 self.times.attempts = 0;
                 // Offsets of deleted topics were not sent, so results cannot be matched to offsets.
@@ -230,12 +230,12 @@ impl Member {
                 Err(error)
             }
         };
-        self.note_farewell(told.as_ref().err());
+        self.note_farewell(reported.as_ref().err());
         // More records may have been finished since this commit was sent.
-        if is_last && (told.is_err() || !self.places.is_behind()) {
+        if is_last && (reported.is_err() || !self.places.is_behind()) {
             self.go_on();
         }
-        Some(told.map_err(ClientError::for_member))
+        Some(reported.map_err(ClientError::for_member))
     }
 
     /// Handles the release of all partitions. `commits` holds the application's final offsets. Returns whether the partitions were lost
@@ -341,9 +341,9 @@ impl Member {
     }
 
     /// Returns the response if there is one; otherwise backs off or fails the member.
-    fn answered<T>(&mut self, now: Duration, answer: Result<T, ClientError>) -> Option<T> {
-        match answer {
-            Ok(answer) => return Some(answer),
+    fn answered<T>(&mut self, now: Duration, response: Result<T, ClientError>) -> Option<T> {
+        match response {
+            Ok(response) => return Some(response),
             Err(error) if error.fault() == Fault::Retriable => self.back_off(now),
             Err(error) => self.fail(error),
         }

@@ -105,11 +105,11 @@ impl Member {
         }
         if !self.astray.is_empty() {
             self.sought = self.astray.len();
-            let place = |partition: &Partition| {
+            let position = |partition: &Partition| {
                 let done = self.places.done(partition).map(|(done, _)| done);
                 (partition.clone(), done)
             };
-            return Task::Begin(self.astray.iter().map(place).collect());
+            return Task::Begin(self.astray.iter().map(position).collect());
         }
         let look_at = (!self.unheard_of.is_empty()).then_some(self.times.look_at);
         if look_at.is_some_and(|at| now >= at) {
