@@ -1,8 +1,8 @@
 //! Restricts ACLs on internal topics. Their records and settings belong to all groups, transactional ids and topics, so an ACL that is
 //! meant for ordinary topics must not grant access to them.
 
+use super::gateway_auth::KEYS_TOPIC;
 use super::permissions::{Acl, Kind, Operation, Resource};
-use super::vouching::KEYS_TOPIC;
 
 /// The internal topic that stores the groups.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";

@@ -9,12 +9,12 @@ pub mod scram;
 pub mod users;
 
 pub mod audit;
+pub mod connection_permits;
 pub mod failure_log;
+pub mod gateway_auth;
 pub mod internal_topics;
-pub mod seats;
 pub mod session;
 pub mod throttle;
-pub mod vouching;
 pub mod wrong_port;
 
 mod distinguished_name;

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use ringmain_client::scram::{Mechanism, Nonces};
 
 use super::certificates::UserRules;
+use super::gateway_auth::Voucher;
 use super::plain::PlainLogin;
 use super::scram::{Challenge, Credentials, Opening, Refusal};
 use super::throttle::LoginThrottle;
 use super::users::Users;
-use super::vouching::Voucher;
 
 /// The authentication mode, ordered from the most lenient to the strictest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

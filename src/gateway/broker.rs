@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use ringmain_access::vouching::GATEWAY_NAME;
+use ringmain_access::gateway_auth::GATEWAY_NAME;
 use ringmain_client::{Client, ClientConfig, ClientError, Security};
 use tokio::sync::OnceCell;
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use ringmain_access::vouching::Voucher;
+use ringmain_access::gateway_auth::Voucher;
 use ringmain_client::{Security, Tls};
 use ringmain_wire::native::vouching::{Hidden, VouchRequest, VouchedCaller};
 use tokio::sync::watch;

@@ -3,7 +3,6 @@
 //! It reaches the shards like any other program, through the native client over loopback, and impersonates each caller; it has no other
 //! path to the data. Must never import: anything of this crate that serves, boots or hosts.
 
-mod answer;
 mod body;
 mod broker;
 mod callers;
@@ -29,7 +28,8 @@ mod port;
 mod problem;
 mod query;
 mod rate;
-mod room;
+mod response;
+mod response_budget;
 mod routes;
 mod server;
 mod sizes;
@@ -58,12 +58,12 @@ use self::messages::Once;
 use self::metrics::Scrapes;
 pub use self::port::Port;
 use ringmain_access::certificates::UserRules;
-use ringmain_access::vouching::Voucher;
+use ringmain_access::gateway_auth::Voucher;
 use ringmain_access::wrong_port::{ClientPorts, WrongPorts};
 use ringmain_tls::Tls;
 
 use self::rate::Rate;
-use self::room::AnswerRoom;
+use self::response_budget::AnswerRoom;
 use self::sizes::Sizes;
 use self::streams::Streams;
 use self::traffic::Traffic;

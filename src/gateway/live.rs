@@ -18,11 +18,11 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
 use super::App;
-use super::answer::json;
 use super::callers::{By, Caller};
 use super::coding::prefers;
 use super::problem::Problem;
-use super::room::{AnswerRoom, SMALL_BYTES_MAX};
+use super::response::json;
+use super::response_budget::{AnswerRoom, SMALL_BYTES_MAX};
 use super::server::closed;
 use super::streams::StreamPermit;
 

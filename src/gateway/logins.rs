@@ -8,8 +8,8 @@ use axum::http::header::WWW_AUTHENTICATE;
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use ringmain_access::gateway_auth::Voucher;
 use ringmain_access::login::Demand;
-use ringmain_access::vouching::Voucher;
 
 use super::App;
 use super::callers::{By, Caller, Who};

@@ -4,9 +4,9 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use serde_json::{Map, Value, json};
 
-use super::answer::json as answer;
 use super::live::EVENT_STREAM;
 use super::problem;
+use super::response::json as answer;
 use super::routes::{JSON, ROUTES, Route};
 
 /// The statuses that any request may get.

@@ -14,12 +14,12 @@ use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::messages::TopicMetadata;
 
 use super::App;
-use super::answer::{At, json, json_with};
 use super::body::command;
 use super::callers::By;
 use super::live::{self, Watching};
 use super::problem::Problem;
 use super::query::{Parameter, Query};
+use super::response::{At, json, json_with};
 
 /// The query parameters of `GET /v1/topics`.
 pub(super) const LIST: &[Parameter] =

@@ -10,6 +10,7 @@ pub mod layout;
 pub mod level;
 pub mod placement;
 
+pub mod audit_text;
 pub mod auth;
 pub mod change;
 pub mod coordinator_settings;
@@ -21,4 +22,3 @@ pub mod permissions;
 pub mod quotas;
 pub mod users;
 pub mod walk;
-pub mod words;

@@ -11,7 +11,7 @@ pub mod issue;
 mod pem;
 mod renewal;
 mod sparse_key;
-mod standing;
+mod status;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
@@ -35,7 +35,7 @@ pub use self::files::TlsError;
 use self::identity::{Identity, IdentityFiles};
 use self::in_use::{InUse, Loaded};
 use self::renewal::Watch;
-pub use self::standing::Standing;
+pub use self::status::Standing;
 use self::verify::{Judge, Whom};
 
 /// The TLS files, and whether plaintext connections are allowed.

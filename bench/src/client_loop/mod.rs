@@ -6,10 +6,10 @@
 mod connection;
 mod error;
 mod pipe;
+mod processing;
 mod pulses;
 mod reconnect;
 mod stop;
-mod working;
 
 use std::io;
 use std::num::NonZeroU64;
@@ -28,10 +28,10 @@ use crate::traffic::{Load, Pace, Schedule, Traffic};
 pub(crate) use connection::{Begins, ConsumerLink};
 use connection::{Connection, Role, take_answered};
 pub use error::LoopError;
+use processing::Working;
 use pulses::Pulses;
 use reconnect::Reconnector;
 pub use stop::Stop;
-use working::Working;
 
 /// Events taken from the kernel at once.
 const EVENTS_PER_WAIT: usize = 256;

@@ -1,8 +1,8 @@
 //! Runs one load against one target, from creating its topics to building the result.
 
-mod cast;
 mod error;
 mod outcome;
+mod participants;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -125,7 +125,7 @@ fn measure_on_topics(
     let acknowledgement = target.acknowledgement()?;
     // Unique enough to distinguish this run's records from those of another run.
     let run = (started_unix_ms.cast_unsigned() << 22) ^ u64::from(process) ^ (u64::from(number) << 50);
-    let (cast, routes) = cast::assemble(target, scenario, &owners, run, measurement.verify)?;
+    let (cast, routes) = participants::assemble(target, scenario, &owners, run, measurement.verify)?;
     let traffic = Traffic::new(scenario, run, &routes);
     let host = Host::describe(&measurement.directory);
     let pids = match measurement.pids.as_slice() {
@@ -134,7 +134,7 @@ fn measure_on_topics(
     };
     let mut load = scenario.load();
     if measurement.verify && scenario.consumers == 0 {
-        load.drain = cast::READ_BACK_MAX;
+        load.drain = participants::READ_BACK_MAX;
     }
     let sampler = Sampler::start(pids, host.cpus, stages, load.warm_up, load.measured)
         .map_err(|error| MeasureError::Io { during: "starting a thread", error })?;

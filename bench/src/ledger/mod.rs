@@ -1,19 +1,19 @@
 //! Tracks the records that a run sent, got acknowledged and read, and decides which of them are measured. Uses no IO or clock.
 
-mod owed;
 mod ranges;
 mod reader;
 mod series;
+mod undelivered;
 
 use std::collections::BTreeMap;
 
 use crate::latency::Latencies;
 use crate::traffic::Sent;
-use owed::Owed;
 pub(crate) use ranges::Ranges;
 pub(crate) use reader::Reader;
 use series::Kind;
 pub(crate) use series::{SecondFigures, Series};
+use undelivered::Owed;
 
 /// Request counts for the whole run, and figures for its measured window. Times are nanoseconds since the run began.
 #[derive(Clone, Debug)]

@@ -6,7 +6,6 @@ mod admin;
 mod carrier;
 mod clock;
 mod cluster;
-mod complaint;
 mod connecting;
 mod consumer;
 mod encryption;
@@ -25,6 +24,7 @@ mod spans;
 mod telemetry;
 mod transactions;
 mod users;
+mod warning;
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, Hasher};

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use ringmain_wire::ids::TimestampMs;
 
-use super::complaint::complain;
 use super::receipt::{PendingDelivery, Receipts};
+use super::warning::complain;
 use super::{Client, Phase, Shared, State, since_epoch};
 use crate::core::{
     AppendError, Appended, ClientCore, ProduceRecord, ProducerConfig, ProducerIdentity, ProducerKey,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ringmain_wire::ids::ShardId;
 
-use super::knocks::Knocks;
+use super::pending_senders::Knocks;
 use super::sleep::SleepFlag;
 use super::way::{Entrance, Exit, way};
 

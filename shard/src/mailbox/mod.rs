@@ -3,8 +3,8 @@
 //! Nothing here blocks or makes a system call. The executor of a shard's effects sends the wake-ups that [`Mailbox::next_wake`] requests,
 //! using the mechanism that matches how it sleeps.
 
-mod knocks;
 mod mesh;
+mod pending_senders;
 mod sleep;
 mod way;
 

@@ -11,8 +11,8 @@ use crate::store::Store;
 use crate::time::Mono;
 
 use super::Replicas;
-use super::copy::Role;
 use super::refill::KNOWS_AFTER;
+use super::replica_state::Role;
 
 /// The interval at which a leader checks whether another replica should lead.
 const LOOKS_EVERY: Duration = Duration::from_secs(1);

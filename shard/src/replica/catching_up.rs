@@ -14,13 +14,13 @@ use crate::store::{Found, ReadCompletion, Store, Ticket};
 use crate::time::Mono;
 
 use super::Replicas;
-use super::copy::Role;
 use super::entries::entries_of;
 use super::follower::Lag;
 use super::in_sync::LAGS_AT_MOST;
 use super::message::Message;
 use super::position::Position;
 use super::refill::KNOWS_AFTER;
+use super::replica_state::Role;
 
 /// The bit that is set in the tickets of catch-up reads.
 const READS_FROM: u64 = 1 << 63;
@@ -330,9 +330,9 @@ mod tests {
     use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionIndex, TopicId};
 
     use super::*;
-    use crate::replica::copy::Copy;
     use crate::replica::leading::Leading;
     use crate::replica::moves::Mandate;
+    use crate::replica::replica_state::Copy;
     use crate::replica::testing::{ID, copy_on, follower};
 
     #[test]

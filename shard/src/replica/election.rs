@@ -11,11 +11,11 @@ use crate::partition::Partition;
 use crate::store::Store;
 use crate::time::Mono;
 
-use super::copy::{Following, Role, are_enough};
 use super::leading::Leading;
 use super::message::{Body, Message};
 use super::position::Position;
 use super::refill::{has_vote, is_sound};
+use super::replica_state::{Following, Role, are_enough};
 use super::{RANK_STEP, RETRY_AFTER, Replicas};
 
 /// Partition, epoch and sender of a message.

@@ -12,9 +12,9 @@ use crate::time::Mono;
 
 use super::entries::entries_behind;
 use super::in_sync::Pace;
+use super::leadership_check::Calls;
 use super::message::{Append, Body, Entry, Restart};
 use super::position::Position;
-use super::roll_call::Calls;
 use super::status::Said;
 
 /// The maximum unacknowledged batch bytes per follower and partition.

@@ -12,12 +12,12 @@ use crate::time::Mono;
 
 use super::Replicas;
 use super::catching_up::appended_to;
-use super::copy::{Following, Role};
 use super::election::Head;
 use super::emptied::rest_of;
 use super::message::{Answer, Append, Body, Entry, Message, Restart};
 use super::position::{LogShape, Position};
 use super::refill::{gives_none, no_vote};
+use super::replica_state::{Following, Role};
 
 impl Replicas {
     /// Handles an append from a leader.

@@ -20,7 +20,7 @@ use crate::time::Mono;
 
 use super::Replicas;
 use super::balance::LACKS_AT_MOST;
-use super::copy::Role;
+use super::replica_state::Role;
 
 /// How long a disk counts as full after its node's last report, while a replica with free space can lead.
 const FULL_FOR: Duration = Duration::from_secs(60);

@@ -11,8 +11,8 @@ use crate::store::Store;
 use crate::time::Mono;
 
 use super::Replicas;
-use super::copy::{Copy, Role};
 use super::refill::KNOWS_AFTER;
+use super::replica_state::{Copy, Role};
 
 /// How long a replica may lag and still count as in sync.
 pub(super) const LAGS_AT_MOST: Duration = Duration::from_secs(5);

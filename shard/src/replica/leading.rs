@@ -14,12 +14,12 @@ use crate::time::Mono;
 
 use super::Replicas;
 use super::catching_up::SegmentRead;
-use super::copy::Role;
 use super::election::Head;
 use super::follower::{Follower, Lag};
 use super::loss::begins_era_unsafely;
 use super::message::{Answer, Message};
 use super::position::Position;
+use super::replica_state::Role;
 
 /// A leader's view of the other replicas.
 #[derive(Debug)]

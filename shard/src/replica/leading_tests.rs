@@ -4,9 +4,9 @@ use ringmain_wal::state::Voters;
 use ringmain_wire::ids::{LeaderEpoch, PartitionIndex, TopicId};
 
 use super::*;
-use crate::replica::copy::Copy;
 use crate::replica::follower::*;
 use crate::replica::message::*;
+use crate::replica::replica_state::Copy;
 use crate::replica::testing::{ID, copy_on, follower, store};
 
 #[test]

@@ -15,8 +15,8 @@ use crate::store::Store;
 use crate::time::Mono;
 
 use super::Replicas;
-use super::copy::Role;
 use super::position::Position;
+use super::replica_state::Role;
 
 /// How long a deletion request waits for a majority.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(10);

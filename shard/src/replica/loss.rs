@@ -16,9 +16,9 @@ use crate::store::Store;
 use crate::time::Mono;
 
 use super::Replicas;
-use super::copy::Role;
 use super::position::Position;
 use super::refill::gives_none;
+use super::replica_state::Role;
 
 /// The number of epochs in a recovery generation. A replica that continues without most voters uses the first epoch of the next one. Lost
 /// replicas may have begun epochs among themselves, and if one reappears, its records must not be mistaken for those written since.

@@ -15,10 +15,10 @@ use crate::time::Mono;
 
 use super::Replicas;
 use super::balance::LACKS_AT_MOST;
-use super::copy::{Copy, Role};
 use super::leading::Leading;
 use super::moves::Mandate;
 use super::refill::KNOWS_AFTER;
+use super::replica_state::{Copy, Role};
 
 /// The number of records that a learner may lack when it becomes a voter. Lacking only the most recent records also qualifies. Commits then
 /// wait for it at most that long.

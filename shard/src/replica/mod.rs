@@ -26,22 +26,21 @@
 //! | It does so in a new range of a million epochs, in which no replica stands that has only heard of it. | `epoch_before`, `may_stand_after` |
 //!
 //! Reading order: `position` (log comparison), `message`, this file (the replicas of a shard), `election`, `leading`, `follower`,
-//! `entries`, `following`, `room`, `emptied`, `membership`, `moves`, `in_sync`, `status`, `transfer`, `stalls`, `full_disk`, `pause`,
-//! `balance`, `refill`, `deletions`, `log_starts`, `catching_up`, `throttle`, `crowd`, `loss`, `roll_call`.
+//! `entries`, `following`, `backpressure`, `emptied`, `membership`, `moves`, `in_sync`, `status`, `transfer`, `stalls`, `full_disk`, `pause`,
+//! `balance`, `refill`, `deletions`, `log_starts`, `catching_up`, `throttle`, `uncommitted_reserve`, `loss`, `leadership_check`.
 
+pub mod leadership_check;
 pub mod message;
 pub mod moves;
 pub mod position;
-pub mod roll_call;
 pub mod status;
 
+mod backpressure;
 mod balance;
 mod catching_up;
-mod contest;
-mod copy;
-mod crowd;
 mod deletions;
 mod election;
+mod election_limit;
 mod emptied;
 mod entries;
 mod follower;
@@ -55,12 +54,13 @@ mod membership;
 mod outbox;
 mod pause;
 mod refill;
-mod room;
+mod replica_state;
 mod stalls;
 #[cfg(test)]
 mod testing;
 mod throttle;
 mod transfer;
+mod uncommitted_reserve;
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -76,13 +76,13 @@ use crate::time::Mono;
 pub use catching_up::CATCH_UP_RATE_DEFAULT;
 
 use catching_up::CatchingUp;
-use contest::Elections;
-use copy::{Copy, Role};
+use election_limit::Elections;
 use message::{Body, Message};
 use outbox::Outbox;
 use pause::LOOKS_WITHIN;
 use position::Position;
 use refill::epoch_of;
+use replica_state::{Copy, Role};
 use status::Looks;
 use throttle::Throttle;
 use transfer::{Succession, Transfer, succession};

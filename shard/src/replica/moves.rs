@@ -14,8 +14,8 @@ use crate::partition::Partition;
 use crate::store::Store;
 
 use super::Replicas;
-use super::copy::{Copy, Role};
 use super::membership::Next;
+use super::replica_state::{Copy, Role};
 
 /// What a leader may do to reach the desired voters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -9,8 +9,8 @@ use crate::partition::Partition;
 use crate::store::Store;
 use crate::time::Mono;
 
-use super::copy::{Copy, Role};
 use super::in_sync::Pace;
+use super::replica_state::{Copy, Role};
 use super::{HEARTBEAT_EVERY, Replicas, SILENCE_MAX};
 
 /// The maximum interval between periodic peer checks. A longer one means that the shard was paused.
@@ -110,7 +110,7 @@ mod tests {
     use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionIndex, TopicId};
 
     use super::*;
-    use crate::replica::contest::ELECTIONS_MAX;
+    use crate::replica::election_limit::ELECTIONS_MAX;
     use crate::replica::leading::Leading;
     use crate::replica::position::Position;
     use crate::replica::testing::store;

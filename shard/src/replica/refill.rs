@@ -28,10 +28,10 @@ use crate::store::Store;
 use crate::time::Mono;
 
 use super::Replicas;
-use super::copy::{Copy, Role};
 use super::election::Head;
 use super::leading::Leading;
 use super::message::{Answer, Body, Message};
+use super::replica_state::{Copy, Role};
 
 /// Epochs above this one never occur.
 const LAST_EPOCH: LeaderEpoch = LeaderEpoch(i32::MAX / 2);

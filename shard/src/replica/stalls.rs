@@ -12,7 +12,7 @@ use crate::store::Store;
 use crate::time::Mono;
 
 use super::Replicas;
-use super::copy::{Copy, Role};
+use super::replica_state::{Copy, Role};
 
 /// A log write that takes longer counts as stalled. Busy disks take tens of milliseconds.
 const HANGS_AFTER: Duration = Duration::from_secs(1);

@@ -14,9 +14,9 @@ use crate::store::Store;
 use crate::time::Mono;
 
 use super::Replicas;
-use super::copy::{Copy, Role};
 use super::full_disk::SAID_WITHIN;
 use super::in_sync::{LAGS_AT_MOST, Pace};
+use super::replica_state::{Copy, Role};
 
 /// The interval between samples of follower progress.
 const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);

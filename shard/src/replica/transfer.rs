@@ -15,9 +15,9 @@ use crate::store::Store;
 use crate::time::Mono;
 
 use super::Replicas;
-use super::copy::Role;
 use super::election::Head;
 use super::message::{Body, Message};
+use super::replica_state::Role;
 
 /// How long a departing leader waits for a replica to catch up.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_millis(500);

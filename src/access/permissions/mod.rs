@@ -2,9 +2,9 @@
 //! overrides any allow ACL.
 
 mod acl;
+mod action;
+mod enforcement;
 mod filter;
-mod force;
-mod wish;
 mod words;
 
 use core::net::IpAddr;
@@ -14,9 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use ringmain_wire::native::permissions::{AclEntry, AlterAclsRequest};
 
 pub use self::acl::{ANONYMOUS, ANY, Acl, USER};
+pub use self::action::Wish;
+pub use self::enforcement::Force;
 pub use self::filter::{AclFilter, NamedBy};
-pub use self::force::Force;
-pub use self::wish::Wish;
 pub use self::words::{CLUSTER, Kind, Operation, Resource};
 
 /// Maximum number of ACLs.

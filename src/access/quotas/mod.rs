@@ -1,7 +1,7 @@
 //! Per-node quotas for users, clients and addresses. The quota that applies to a client is chosen by Kafka's precedence rules.
 
+pub mod connection_state;
 pub mod meters;
-pub mod standing;
 
 mod entity;
 mod limit;

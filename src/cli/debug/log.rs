@@ -19,7 +19,7 @@ use ringmain_wal::names::{parse_log_file_name, parse_segment_name};
 use ringmain_wal::superblock::{self, SLOT_BYTES};
 
 use self::lines::{EndLine, EntryLine, GroupLine, NextGroup};
-use super::pieces::{PIECE_BYTES_MAX, Pieces};
+use super::chunk_reader::{PIECE_BYTES_MAX, Pieces};
 use super::report::{Damage, Report, print_to_stdout};
 
 /// The hint printed when damage is found.

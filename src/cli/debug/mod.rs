@@ -2,8 +2,8 @@
 //! while the broker is running. `bundle` collects diagnostics for support.
 
 mod bundle;
+mod chunk_reader;
 mod log;
-mod pieces;
 mod report;
 mod segment;
 mod verify;

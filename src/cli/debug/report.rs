@@ -7,7 +7,7 @@ use ringmain_commands::common::Format;
 use ringmain_commands::failure::Failure;
 use serde::Serialize;
 
-use super::pieces::Pieces;
+use super::chunk_reader::Pieces;
 
 /// A writer of report lines.
 pub(super) struct Report<W: Write> {

@@ -18,7 +18,7 @@ use ringmain_wire::batch::{BatchError, BatchHeader, Codec, HEADER_BYTES};
 use ringmain_wire::ids::Offset;
 use serde::Serialize;
 
-use super::pieces::{PIECE_BYTES_MAX, Pieces};
+use super::chunk_reader::{PIECE_BYTES_MAX, Pieces};
 use super::report::{Damage, Report, print_to_stdout};
 
 /// The hint printed when damage is found.

@@ -8,9 +8,9 @@ use ringmain_wire::plural::counted;
 use serde_json::{Value, json};
 
 use super::TOPIC;
+use super::data_dir::{Place, free_ports};
 use super::display::percentiles;
 use super::nodes::Nodes;
-use super::place::{Place, free_ports};
 use crate::cli::config::keys::{parse_auto, parse_driver};
 use crate::cli::serve::{NATIVE_DEFAULT, failure_of};
 

@@ -16,8 +16,8 @@ use ringmain_wire::plural::grouped;
 use serde_json::json;
 
 use super::broker::Broker;
+use super::data_dir::Place;
 use super::display::Display;
-use super::place::Place;
 use crate::cli::bench::flash_sale::{SaleArguments, run_steps, stopped_by_signals};
 use crate::cli::serve::checked;
 

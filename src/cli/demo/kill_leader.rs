@@ -17,10 +17,10 @@ use ringmain_wire::plural::{agreeing, counted};
 use serde_json::json;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
+use super::data_dir::Place;
 use super::display::Display;
 use super::ledger::Ledger;
 use super::nodes::{Nodes, wait_until_founded};
-use super::place::Place;
 use super::traffic::{Event, Traffic};
 use super::{DRAIN_AT_MOST, TOPIC, topic};
 use crate::cli::serve::checked;

@@ -1,14 +1,14 @@
 //! `ringmain demo`: starts one or more brokers, sends live orders through the native client, and tracks the outcome of each.
 
 mod broker;
+mod data_dir;
 mod display;
-mod earlier;
+mod existing_data;
 mod hot_key;
 mod kill_leader;
 mod ledger;
 mod nodes;
 mod orders;
-mod place;
 mod traffic;
 
 use std::path::PathBuf;
@@ -30,14 +30,14 @@ use ringmain_wire::plural::{agreeing, counted};
 use tokio::time::MissedTickBehavior;
 
 use self::broker::Broker;
+use self::data_dir::Place;
 use self::display::{Display, Moment, summary};
-use self::earlier::refuse_records_of_others;
+use self::existing_data::refuse_records_of_others;
 use self::hot_key::HotKeyArguments;
 use self::kill_leader::KillLeaderArguments;
 use self::ledger::Ledger;
 use self::nodes::wait_until_founded;
 use self::orders::Order;
-use self::place::Place;
 use self::traffic::{Event, Traffic};
 use super::serve::checked;
 

@@ -18,7 +18,7 @@ use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::cluster::NO_NODE;
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::place::free_ports;
+use super::data_dir::free_ports;
 
 /// The prefix of environment variables that are removed, so that a node does not inherit another broker's configuration.
 const VARIABLES: &str = "RINGMAIN_";

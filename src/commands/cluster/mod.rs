@@ -5,10 +5,10 @@ mod decommission;
 mod health;
 mod info;
 mod moves;
-mod overrun;
 mod plan;
 mod reassign;
 mod recover;
+mod rewind;
 mod stages;
 
 use clap::Subcommand;

@@ -12,7 +12,7 @@ use ringmain_wire::plural::counted;
 use uuid::Uuid;
 
 use super::moves::{ASKED_EVERY, list};
-use super::overrun::{is_wholly_lost, set_back};
+use super::rewind::{is_wholly_lost, set_back};
 use crate::clock::instant;
 use crate::common::{BrokerArguments, Format};
 use crate::failure::{Failure, note};

@@ -9,7 +9,6 @@ use ringmain_wire::ids::PartitionIndex;
 
 use super::commits::Commit;
 use super::context::{Context, Outbox};
-use super::doubts::OffsetPlace;
 use super::group::Group;
 use super::journal::{Append, AppendNumber, Entry, Then};
 use super::member_ids::MemberIds;
@@ -20,6 +19,7 @@ use super::record::Record;
 use super::retention::{PendingChange, Sweep};
 use super::timers::Timer;
 use super::topic_log::TopicLog;
+use super::uncertain_offsets::OffsetPlace;
 use super::walks::{News, Readers, Walk};
 use super::work::Busy;
 use super::{

@@ -10,9 +10,9 @@ pub use ringmain_metadata::offsets_topic::BATCH_BYTES_MAX;
 use ringmain_wire::batch::{BatchBuilder, Codec, CoordinatorPosition, Marker, NO_PRODUCER_SEQUENCE};
 use ringmain_wire::ids::TimestampMs;
 
-use super::doubts::OffsetPlace;
 use super::record::{Record, TOPIC_ID_HEADER};
 use super::retention::PendingChange;
+use super::uncertain_offsets::OffsetPlace;
 use super::{ConsumerHeard, Enrolment, FetchOffsets, GroupError, Joined, Name, Ticket};
 
 /// The sequence number of a coordinator's append.

@@ -8,15 +8,15 @@
 //!
 //! Reading order: `request` (requests and responses), `coordinator`, `members` (joins, heartbeats and departures), `group`, `membership`
 //! (the classic protocol), `consumer` (the protocol in which the coordinator assigns), `offsets`, `commits`, `pending` (offsets in
-//! transactions), `journal` (appends in flight), `record` (the record format), `settled` (what happens after an append), `work`
+//! transactions), `journal` (appends in flight), `record` (the record format), `append_results` (what happens after an append), `work`
 //! (incremental work), `host` (a shard and its coordinators).
 
 mod allowance;
+mod append_results;
 mod commits;
 mod consumer;
 mod context;
 mod coordinator;
-mod doubts;
 mod error;
 mod group;
 mod journal;
@@ -29,10 +29,10 @@ mod pending;
 pub mod record;
 mod request;
 mod retention;
-mod settled;
 mod timers;
 mod topic_log;
 mod topics;
+mod uncertain_offsets;
 mod walks;
 mod work;
 

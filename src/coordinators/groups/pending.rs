@@ -10,8 +10,8 @@ use ringmain_wire::batch::{CoordinatorPosition, Marker};
 use ringmain_wire::ids::{PartitionIndex, ProducerId};
 
 use super::coordinator::Coordinator;
-use super::doubts::OffsetPlace;
 use super::record::Record;
+use super::uncertain_offsets::OffsetPlace;
 use super::{Committed, Enrolment, Name, TopicOffsets};
 
 /// Logged offsets of transactions that have no marker in the log yet.

@@ -10,11 +10,11 @@ use ringmain_shard::time::Now;
 use ringmain_wire::ids::{TimestampMs, TopicId};
 
 use super::coordinator::Coordinator;
-use super::doubts::OffsetPlace;
 use super::group::Group;
 use super::journal::Then;
 use super::record::Record;
 use super::timers::Timer;
+use super::uncertain_offsets::OffsetPlace;
 use super::walks::News;
 use super::{Committed, FetchOffsets, Name, TopicChange, Topics};
 

@@ -10,12 +10,12 @@ use axum::routing::{MethodRouter, get};
 use serde_json::json;
 
 use crate::App;
-use crate::answer::json;
 use crate::body::command;
 use crate::callers::By;
 use crate::guard::check_is_of_console;
 use crate::passwords::{Basic, Slot};
 use crate::problem::Problem;
+use crate::response::json;
 use crate::server::Sender;
 use crate::traffic::now;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::http::HeaderMap;
 use axum::http::header::COOKIE;
-use ringmain_access::vouching::Voucher;
+use ringmain_access::gateway_auth::Voucher;
 use ringmain_client::scram::Nonces;
 use tokio::time::Instant;
 

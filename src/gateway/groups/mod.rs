@@ -16,14 +16,14 @@ use ringmain_admin::documents::{
 };
 
 use super::App;
-use super::answer::{At, json};
 use super::body::command;
 use super::callers::By;
 use super::clock::now_ms;
 use super::live::{self, Watching};
-use super::messages::place::start_of;
+use super::messages::selection::start_of;
 use super::problem::Problem;
 use super::query::{Parameter, Query};
+use super::response::{At, json};
 
 /// The query parameters of `GET /v1/groups`.
 pub(super) const LIST: &[Parameter] = &[Parameter {

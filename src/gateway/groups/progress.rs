@@ -11,12 +11,12 @@ use ringmain_client::{GroupOffset, Offset, PartitionIndex};
 use ringmain_wire::ids::{LeaderEpoch, PartitionId, TimestampMs};
 
 use crate::App;
-use crate::answer::{At, json};
 use crate::body::command;
 use crate::callers::By;
 use crate::live::{self, Watching};
 use crate::messages::Reader;
 use crate::problem::Problem;
+use crate::response::{At, json};
 
 requests! {
     /// A group's position in a partition: either the last processed record or the next one.

@@ -1,19 +1,19 @@
 //! The routes that produce, read and stream records.
 
+mod dedicated;
 mod filter;
 mod form;
-mod once;
-pub(super) mod place;
+mod idempotency;
 pub(super) mod produce;
 mod producers;
 pub(super) mod read;
 mod reader;
 mod scan;
+pub(super) mod selection;
 mod watch;
-mod ways;
 
+pub(super) use self::dedicated::Ways;
 pub(super) use self::form::Records;
-pub(super) use self::once::Once;
+pub(super) use self::idempotency::Once;
 pub(super) use self::producers::Producers;
 pub(super) use self::reader::Reader;
-pub(super) use self::ways::Ways;

@@ -11,11 +11,11 @@ use ringmain_client::{ClientError, Delivered, ErrorCode};
 use serde_json::{Value, json};
 
 use super::form::{Form, NewRecord, Records};
-use super::once::{Answered, Clients, check_key, name_of};
-use crate::answer::{At, json_with};
+use super::idempotency::{Answered, Clients, check_key, name_of};
 use crate::callers::By;
 use crate::problem::Problem;
 use crate::query::{Parameter, Query};
+use crate::response::{At, json_with};
 use crate::{App, traffic};
 
 /// Maximum size of a body.

@@ -15,16 +15,16 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 
 use super::filter::Filter;
-use super::place::Selection;
 use super::reader::Reader;
 use super::scan::Scan;
+use super::selection::Selection;
 use super::watch::watch;
-use crate::answer::{At, json as answer};
 use crate::callers::{By, Caller};
 use crate::live::{Watching, come_again};
 use crate::problem::Problem;
 use crate::query::{Parameter, Query};
-use crate::room::Place;
+use crate::response::{At, json as answer};
+use crate::response_budget::Place;
 use crate::server::closed;
 use crate::{App, traffic};
 

@@ -9,7 +9,7 @@ use ringmain_client::{
 };
 use tokio::time::timeout;
 
-use super::place::Reading;
+use super::selection::Reading;
 use crate::problem::Problem;
 
 /// Maximum bytes prefetched for one request.

@@ -11,9 +11,9 @@ use ringmain_client::{Client, PartitionIndex, Record, Topic};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::filter::Filter;
-use super::place::{Reading, Selection, check_few};
 use super::reader::Reader;
 use super::scan::{Scan, check_topic};
+use super::selection::{Reading, Selection, check_few};
 use crate::callers::Caller;
 use crate::live::{Events, SILENT_AT_MOST};
 use crate::problem::Problem;

@@ -6,7 +6,7 @@ use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::{NodeId, PartitionId, PartitionIndex, TopicId};
 use ringmain_wire::native::layout::Recovery;
 
-use super::places::Rows;
+use super::placements::Rows;
 use super::spread::{self, Avoided, Racked};
 use super::{LayoutChange, Move, Placed, Step, planning};
 use crate::catalog::{Catalog, REPLICATION_FACTOR_DEFAULT};

@@ -5,14 +5,14 @@
 //! voters and reports when it has done so. Departing replicas keep their records until the metadata marks the move as complete, so any
 //! controller can continue or cancel it.
 //!
-//! Reading order: `change` (the records), `places` (one topic's placement), this file, `applying`, `deciding`, `spread` (which nodes are
+//! Reading order: `change` (the records), `placements` (one topic's placement), this file, `applying`, `deciding`, `spread` (which nodes are
 //! chosen), `availability` (which nodes are avoided), `planning` (automatic moves).
 
 mod applying;
 pub mod availability;
 mod change;
 pub mod deciding;
-mod places;
+mod placements;
 pub mod planning;
 pub mod spread;
 #[cfg(test)]
@@ -27,7 +27,7 @@ use ringmain_wire::native::layout::Recovery;
 pub use ringmain_wire::peer::Site;
 
 pub use change::{LayoutChange, Move, Rate, Step};
-pub(crate) use places::{Placed, Places};
+pub(crate) use placements::{Placed, Places};
 
 use self::availability::Availability;
 use super::catalog::Catalog;

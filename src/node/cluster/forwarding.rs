@@ -30,10 +30,10 @@ use ringmain_wire::peer::{
     Outcome, ProduceOn, ProducedOn, Question, Sought,
 };
 
-use super::distant::behind_is_not_leading;
 use super::metadata::Decided as DecidedThere;
 use super::reasons;
 use super::remote::RemoteRequest;
+use super::remote_reads::behind_is_not_leading;
 use crate::data::list_offsets::Listed;
 use crate::data::{Acks, OffsetFound, OffsetWanted, PartError, Position};
 use crate::host::ShardHost;

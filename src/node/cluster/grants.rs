@@ -16,7 +16,7 @@ use ringmain_wire::ids::{NodeId, Offset, PartitionId};
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::{LeaseGrant, LeaseRequest, SAFEGUARDS_VERSION};
 
-use super::certainty::{Released, Uncertain};
+use super::leader_confirmation::{Released, Uncertain};
 use super::lease::{LEASE, first_shard};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;

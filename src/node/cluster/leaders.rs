@@ -11,7 +11,7 @@ use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, ShardId, TopicId};
 use super::Cluster;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
-use crate::metadata::post::MetadataPost;
+use crate::metadata::messages::MetadataPost;
 
 /// The number of deleted topics that are remembered.
 const DELETED_MAX: usize = 1_000;

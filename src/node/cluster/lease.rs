@@ -22,7 +22,7 @@ use ringmain_wire::peer::{LeaseGrant, LeaseRequest, SAFEGUARDS_VERSION};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
-use crate::metadata::post::MetadataPost;
+use crate::metadata::messages::MetadataPost;
 use crate::peer::{Kind, LinkEvent, Loss, Peer, PeerFrame, encode};
 
 /// How long a lease lasts, from the moment at which it was requested.

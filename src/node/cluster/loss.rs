@@ -16,7 +16,7 @@ use tracing::warn;
 use super::founding::{Founding, named};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
-use crate::metadata::post::MetadataPost;
+use crate::metadata::messages::MetadataPost;
 
 /// Once the metadata log has had a leader for this long, all partitions that can elect one have done so, and the metadata lists all new
 /// disks.

@@ -17,7 +17,7 @@ use super::lease::LEASE;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
-use crate::metadata::post::MetadataPost;
+use crate::metadata::messages::MetadataPost;
 
 /// Changes are small and never compressed.
 const DECOMPRESSED_BYTES_MAX: usize = 1 << 20;

@@ -4,26 +4,25 @@
 //! shard's own [links](crate::peer). Shard 0 also has the metadata, which is a replicated partition like any other; its leader is the
 //! controller.
 //!
-//! Reading order: this file (per-iteration work), `copies` (replica messages as frames), `founding`, `metadata` (applying decisions on
+//! Reading order: this file (per-iteration work), `replication` (replica messages as frames), `founding`, `metadata` (applying decisions on
 //! every node), `remote` (outstanding requests to other nodes), `relay` (sending through another shard), `forwarding` (requests for
-//! partitions that another node leads), `echoes` (whether that node receives them), `distant` (records without a local replica),
+//! partitions that another node leads), `echoes` (whether that node receives them), `remote_reads` (records without a local replica),
 //! `watermarks` (readers at the end of a replica), `clients` (clients that connect to leaders), `listing` (requests for all topics),
 //! `lease` and `grants` (whether the local metadata is current), `knowledge` and `fence` (what is served while it is not), `auth` (the
 //! cluster's authentication mode), `held` (what may be discarded), `inquiry`, `health`, `behind` and `drivers` (reports for operators),
-//! `room` (full-disk errors for producers), `loss` (loss of most disks), `returned` (a disk that its cluster has continued without),
-//! `set_back` (a disk that is an older copy), `certainty` (responses that only a leader may give), `growth` (adding and removing nodes,
+//! `full_disks` (full-disk errors for producers), `loss` (loss of most disks), `returned` (a disk that its cluster has continued without),
+//! `disk_rollback` (a disk that is an older copy), `leader_confirmation` (responses that only a leader may give), `growth` (adding and removing nodes,
 //! moving partitions).
 
 mod auth;
-pub(crate) mod certainty;
 mod clients;
-mod copies;
-mod distant;
+pub(crate) mod disk_rollback;
 pub(crate) mod drivers;
 mod echoes;
 pub(crate) mod fence;
 mod forwarding;
 mod founding;
+mod full_disks;
 mod grants;
 pub(crate) mod growth;
 pub(crate) mod health;
@@ -31,6 +30,7 @@ mod heat;
 mod held;
 mod inquiry;
 pub(crate) mod knowledge;
+pub(crate) mod leader_confirmation;
 mod leaders;
 pub(crate) mod lease;
 mod listing;
@@ -39,10 +39,10 @@ mod metadata;
 mod reasons;
 pub(crate) mod relay;
 pub(crate) mod remote;
+mod remote_reads;
+mod replication;
 mod returned;
 pub(crate) mod rollout;
-mod room;
-pub(crate) mod set_back;
 #[cfg(test)]
 pub(crate) mod testing;
 mod watermarks;
@@ -65,7 +65,7 @@ use crate::host::mail::Mail;
 use crate::hot::host::handle_pace_told;
 use crate::peer::{Introduction, Kind, LinkEvent, Loss, Peer, PeerFrame, copy_of, encode};
 use clients::Announcements;
-pub(crate) use distant::RemoteReads;
+use disk_rollback::{Memory, Past};
 use echoes::Echoes;
 use forwarding::Forwarded;
 use founding::Founding;
@@ -73,7 +73,7 @@ use health::Watch;
 pub(crate) use leaders::Leaders;
 pub(crate) use loss::Acceptance;
 use remote::RemoteRequests;
-use set_back::{Memory, Past};
+pub(crate) use remote_reads::RemoteReads;
 use watermarks::Watermarks;
 
 /// The cluster state of one shard.

@@ -12,7 +12,7 @@ use ringmain_wire::native::hot::ShardHeat;
 
 use super::remote::{RemoteRequest, asker_of};
 use crate::host::ShardHost;
-use crate::metadata::post::MetadataPost;
+use crate::metadata::messages::MetadataPost;
 use crate::peer::Peer;
 
 /// A relay message in an envelope between shards.

@@ -10,9 +10,9 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{PartitionId, ShardId};
 use ringmain_wire::native::transactions::TransactionErrorCode;
 
-use super::distant::Place;
 use super::forwarding::undecided;
 use super::relay::Relayed;
+use super::remote_reads::Place;
 use crate::groups::WaitingForGroup;
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber, ShardReport};

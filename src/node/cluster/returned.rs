@@ -13,7 +13,7 @@ use tracing::error;
 use super::{Cluster, Leaders};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
-use crate::metadata::post::MetadataPost;
+use crate::metadata::messages::MetadataPost;
 
 /// The message for operators.
 const GIVEN_UP: &str = "the cluster has gone on without the data directory of this node, as after `cluster recover`, so nothing \

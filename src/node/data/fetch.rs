@@ -17,7 +17,7 @@ use ringmain_shard::store::Read;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{LeaderEpoch, PartitionId, ShardId};
 
-use super::fetch_post::FetchPost;
+use super::fetch_messages::FetchPost;
 use super::gathering::{Tallied, Tally, Telling};
 use super::list_offsets::check_epoch;
 use super::{FetchPart, FetchRequest, FetchedPart, PartError};

@@ -7,7 +7,7 @@ use ringmain_wire::batch::Batches;
 use ringmain_wire::ids::ShardId;
 
 use super::FetchedPart;
-use super::fetch_post::FetchPost;
+use super::fetch_messages::FetchPost;
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
 

@@ -4,8 +4,8 @@
 //! Requests and results are protocol-independent; the client's protocol decodes and encodes them, see [`Form`](crate::host::reply::Form).
 
 pub(crate) mod fetch;
+pub(crate) mod fetch_messages;
 pub(crate) mod fetch_order;
-pub(crate) mod fetch_post;
 pub(crate) mod gathering;
 pub(crate) mod list_offsets;
 pub(crate) mod order;

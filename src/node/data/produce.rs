@@ -69,7 +69,7 @@ pub(crate) struct Begun {
 
 impl ShardHost {
     /// Appends or forwards the batches of a request, at most [`PARTS_MAX`](crate::host::requests::PARTS_MAX). Without a `form` they are a
-    /// chunk of a larger request, see [`Portions`](crate::kafka::portions::Portions).
+    /// chunk of a larger request, see [`Portions`](crate::kafka::chunked_produce::Portions).
     pub(crate) fn produce<'a>(
         &mut self,
         now: Now,

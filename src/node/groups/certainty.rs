@@ -6,7 +6,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::ids::PartitionId;
 
 use super::Asker;
-use crate::cluster::certainty::Released;
+use crate::cluster::leader_confirmation::Released;
 use crate::host::ShardHost;
 
 /// Fetched offsets and the sender of the request.

@@ -15,7 +15,7 @@ use ringmain_shard::time::Now;
 use ringmain_wire::ids::ShardId;
 use ringmain_wire::native::groups::GroupListing;
 
-use super::ask::{GroupGather, Original};
+use super::routing::{GroupGather, Original};
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::permissions::Judge;

@@ -4,13 +4,13 @@
 //! responds to the client once all responses have arrived. The owner has a [`Slot`] for each such partition: it loads the partition from
 //! its start, and then its coordinator serves requests.
 
-mod ask;
 pub(crate) mod audit;
 mod certainty;
-mod elsewhere;
+mod forwarding;
 mod list;
-mod pieces;
-mod post;
+mod messages;
+mod routing;
+mod scheduling;
 mod several;
 mod slot;
 mod topic;
@@ -24,28 +24,28 @@ use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::Marker;
 use ringmain_wire::ids::{PartitionIndex, ShardId, TimestampMs, TopicId};
 
-use self::ask::TopicCreation;
 use self::certainty::Told;
-pub(crate) use self::elsewhere::WaitingForGroup;
+pub(crate) use self::forwarding::WaitingForGroup;
 use self::list::Lists;
-use self::pieces::Pieces;
+use self::routing::TopicCreation;
+use self::scheduling::Pieces;
 use self::slot::{GroupState, Slot};
 use ringmain_coordinators::groups::member_ids::{MemberIds, SEED_STEP};
 use ringmain_coordinators::groups::{Allowance, AppendNumber, Coordinator, GroupError, Ticket, TopicChange};
 use ringmain_metadata::catalog::Change;
 use ringmain_metadata::coordinator_settings::GroupSettings;
 
-use crate::cluster::certainty::Uncertain;
+use crate::cluster::leader_confirmation::Uncertain;
 pub(crate) use crate::coordinator_runtime::SlotId as SeatId;
 use crate::coordinator_runtime::{SlotId, Slots};
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
-use crate::host::post::Post;
+use crate::host::outbox::Post;
 use crate::native;
 use crate::peer::Peer;
 
-pub(crate) use self::ask::{GroupGather, Original};
-pub use self::post::GroupPost;
+pub use self::messages::GroupPost;
+pub(crate) use self::routing::{GroupGather, Original};
 
 /// The memory that the groups of one shard may use, in bytes. At the limit, new members, groups and offsets are rejected.
 const GROUPS_BYTES_MAX: usize = 256 * 1024 * 1024;

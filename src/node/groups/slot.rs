@@ -15,8 +15,8 @@ use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::BatchHeader;
 use ringmain_wire::ids::{PartitionId, PartitionIndex};
 
-use super::pieces::Pieces;
 use super::refusal;
+use super::scheduling::Pieces;
 use crate::coordinator_runtime::{self, LoadStep, Log, Phase, RETRY_AFTER, SlotId, StateMachine};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;

@@ -14,12 +14,12 @@ use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::ShardId;
 
-pub use super::answer::{Answer, Segment};
-use super::frame_room::{FrameRoom, buffer_bytes};
+use super::frame_budget::{FrameRoom, buffer_bytes};
 use super::mail::RequestNumber;
 pub use super::phase::Phase;
 pub use super::protocol::Protocol;
-use ringmain_access::quotas::standing::Standing;
+pub use super::response::{Answer, Segment};
+use ringmain_access::quotas::connection_state::Standing;
 use ringmain_access::session::Admission;
 
 use super::requester::Requester;

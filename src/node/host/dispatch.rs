@@ -7,10 +7,10 @@ use ringmain_shard::time::{Mono, Now};
 
 use super::ShardHost;
 use super::connection::{Connection, Protocol};
+use super::connection_limiter::Placed;
 use super::lifecycle::Life;
 use super::mail::Mail;
 use super::requester::Requester;
-use super::seating::Placed;
 use crate::kafka::take_kafka_frame;
 use crate::native::take_native_frame;
 

@@ -18,10 +18,10 @@ use ringmain_wire::native::vouching::Hidden;
 
 use super::ShardHost;
 use super::connection::{AnswerKey, Connection, Phase, Protocol};
+use super::connection_limiter::Seating;
 use super::mail::Mail;
 use super::reply::{Form, Reply};
 use super::requester::Requester;
-use super::seating::Seating;
 use crate::host::components::{AccessControl, Clients};
 use crate::host::views::{Authorizer, RequestContext};
 

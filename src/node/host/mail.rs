@@ -11,13 +11,13 @@ use ringmain_wire::native::hot::ShardHeat;
 use ringmain_wire::native::layout::{LayoutResponse, RecoverResponse};
 use ringmain_wire::native::messages::{ShardStages, ShardStats};
 
-use super::post::{LETTERS_MAX, Letter};
-use crate::data::fetch_post::FetchPost;
+use super::outbox::{LETTERS_MAX, Letter};
+use crate::data::fetch_messages::FetchPost;
 use crate::data::partition_tasks::{PartitionTask, TaskResult};
 use crate::data::{Acks, ForwardedBatch, OffsetFound, OffsetWanted, ProducedPart};
 use crate::groups::GroupPost;
 use crate::hot::Pace;
-use crate::metadata::post::MetadataPost;
+use crate::metadata::messages::MetadataPost;
 use crate::transactions::TransactionPost;
 
 /// Maximum number of produce requests in flight from one shard to another, where they may wait for store capacity. At the limit, the

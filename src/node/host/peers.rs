@@ -6,9 +6,9 @@ use ringmain_shard::event::ConnectionId;
 use ringmain_wire::ids::ShardId;
 
 use super::mail::{PRODUCES_MAX, REQUESTS_MAX};
-use super::post::Post;
-use crate::data::fetch_post::FetchPost;
-use crate::metadata::post::MetadataPost;
+use super::outbox::Post;
+use crate::data::fetch_messages::FetchPost;
+use crate::metadata::messages::MetadataPost;
 
 /// The kinds of requests that are limited separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

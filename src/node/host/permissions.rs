@@ -4,10 +4,10 @@ pub(crate) mod internal_topics;
 
 use core::fmt::Display;
 
+use ringmain_access::gateway_auth::KEYS_TOPIC;
 use ringmain_access::internal_topics::GrantedBy;
 use ringmain_access::login::Demand;
 use ringmain_access::permissions::{ANY, Acl, Caller, Force, Kind, Operation, Resource, Wish};
-use ringmain_access::vouching::KEYS_TOPIC;
 use ringmain_metadata::catalog::Catalog;
 use ringmain_shard::event::ConnectionId;
 use ringmain_wire::native::errors::NOT_PERMITTED;

@@ -11,7 +11,7 @@ use ringmain_wire::ids::ShardId;
 use super::ShardHost;
 use super::mail::Mail;
 use super::peers::Asking;
-use crate::data::fetch_post::FetchPost;
+use crate::data::fetch_messages::FetchPost;
 
 impl ShardHost {
     pub(super) fn handle_sent(&mut self, now: Mono, id: ConnectionId, segments: Vec<Bytes>) {

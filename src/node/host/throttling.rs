@@ -16,7 +16,7 @@ use ringmain_wire::ids::ShardId;
 
 use super::ShardHost;
 use super::mail::Mail;
-use super::post::{Letter, Post};
+use super::outbox::{Letter, Post};
 use super::requester::Requester;
 use crate::host::components::{Clients, ShardState};
 

@@ -12,8 +12,8 @@ use ringmain_wire::peer::PACE_VERSION;
 
 use super::bulk::BulkWindows;
 use super::loads::{Batch, Load};
-use super::pacing::{Pace, Pacing};
 use super::peers::{Peers, told};
+use super::throttle::{Pace, Pacing};
 use super::watch::{Backlog, LOOKED_EVERY, Watch};
 use super::{thousandths, whole};
 use crate::host::ShardHost;

@@ -3,7 +3,7 @@
 //!
 //! The shard that leads a partition, and any that forwards its batches to the leader, counts them (`loads`), samples their keys (`keys`),
 //! and evaluates both four times a second (`watch`). By default it protects other partitions by bounding the queue of each bulk partition
-//! (`bulk`). With `--hot-share` it sets a rate instead (`control`), which every shard enforces on its own connections (`pacing`), on other
+//! (`bulk`). With `--hot-share` it sets a rate instead (`control`), which every shard enforces on its own connections (`throttle`), on other
 //! nodes too (`peers`). `host` connects all of this to requests, cross-shard messages and frames.
 
 use ringmain_wire::work::{BATCH_WORK, work_of};
@@ -13,8 +13,8 @@ mod control;
 pub(crate) mod host;
 pub(crate) mod keys;
 mod loads;
-mod pacing;
 mod peers;
+mod throttle;
 mod watch;
 
 #[cfg(test)]
@@ -22,7 +22,7 @@ mod tests;
 
 pub(crate) use bulk::{BulkWindows, Priority};
 pub(crate) use host::Hot;
-pub(crate) use pacing::Pace;
+pub(crate) use throttle::Pace;
 
 /// Rounds a number for reporting.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "rounded, and it saturates")]

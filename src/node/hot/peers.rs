@@ -5,7 +5,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{NodeId, PartitionId};
 use ringmain_wire::peer::PaceTold;
 
-use super::pacing::{HOLDS_FOR, Pace};
+use super::throttle::{HOLDS_FOR, Pace};
 use super::whole;
 use crate::peer::Peer;
 

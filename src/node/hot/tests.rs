@@ -17,8 +17,8 @@ use ringmain_wire::native::messages::{ProducePart, ProduceRequest, ProduceRespon
 
 use super::keys::Sample;
 use super::loads::Batch;
-use super::pacing::{Pace, Pacing};
 use super::peers::{self, Peers};
+use super::throttle::{Pace, Pacing};
 use super::watch::{Backlog, LOOKED_EVERY, Limit, Watch};
 use super::work_of;
 use crate::host::testing::{TestNode, request};

@@ -11,7 +11,7 @@ use ringmain_wire::ids::PartitionId;
 use super::control::{Control, Seen};
 use super::keys::Sample;
 use super::loads::{Batch, Load, Loads};
-use super::pacing::{HOT_MAX, Pace};
+use super::throttle::{HOT_MAX, Pace};
 use super::work_of;
 
 /// The sampling interval.

@@ -5,10 +5,10 @@ use ringmain_metadata::controller::Decision;
 use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::alter_configs::{AlterConfigsRequest, AlterConfigsResource, AlterConfigsResponse};
 
+use super::config_changes::{Change, Changing, Wanted};
 use super::errors::unless_known_elsewhere;
 use super::form::Kept;
 use super::needs::is_permitted;
-use super::settings_changed::{Change, Changing, Wanted};
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;

@@ -11,10 +11,10 @@ use ringmain_wire::kafka::consumer_group_describe::{
     Assignment, ConsumerGroupDescribeRequest, DescribedGroup, Member, TopicPartitions,
 };
 
+use super::client_authorizer::Sight;
 use super::groups::code_of;
-use super::several_groups::Wish;
-use super::several_groups::kafka_ask_about_groups;
-use super::sight::Sight;
+use super::multi_group::Wish;
+use super::multi_group::kafka_ask_about_groups;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;

@@ -18,13 +18,13 @@ use ringmain_wire::kafka::create_topics::{
 use ringmain_wire::kafka::{Elements, ErrorCode as KafkaError, Written};
 use ringmain_wire::native::messages::ConfigEntry;
 
+use super::config_descriptions::{DescribedSetting, is_known, of_topic, read_value};
 use super::errors::admit_topic;
 use super::errors::{Refused, code_of_decision};
 use super::form::Kept;
 use super::long_lists::LongList;
 use super::needs::is_topic_permitted;
 use super::settings::kafka_node_id;
-use super::settings_told::{DescribedSetting, is_known, of_topic, read_value};
 use super::topics::{NO_TOPIC, duplicates};
 use super::{Asked, Closing};
 use crate::host::ShardHost;

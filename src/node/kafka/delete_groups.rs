@@ -5,8 +5,8 @@ use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::delete_groups::{DeletableGroupResult, DeleteGroupsRequest};
 
 use super::groups::code;
-use super::several_groups::Wish;
-use super::several_groups::kafka_ask_about_groups;
+use super::multi_group::Wish;
+use super::multi_group::kafka_ask_about_groups;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;

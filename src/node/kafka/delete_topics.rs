@@ -11,12 +11,12 @@ use ringmain_wire::ids::TopicId;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::delete_topics::{DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse};
 
+use super::client_authorizer::sight;
 use super::errors::admit_topic;
 use super::errors::unless_known_elsewhere;
 use super::errors::{Refused, code_of_decision};
 use super::form::Kept;
 use super::needs::is_topic_permitted;
-use super::sight::sight;
 use super::topics::{NO_TOPIC, duplicates};
 use super::{Asked, Closing};
 use crate::host::ShardHost;

@@ -17,7 +17,7 @@ use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
 use crate::host::dispatch::Flow;
-use crate::host::long_answers::LongAnswer;
+use crate::host::incremental_responses::LongAnswer;
 use crate::host::mail::Mail;
 
 /// Selects the entities to describe.

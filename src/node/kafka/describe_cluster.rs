@@ -8,9 +8,9 @@ use ringmain_wire::kafka::describe_cluster::{
 use super::brokers::Broker;
 use super::brokers::brokers;
 use super::brokers::controller_id;
+use super::client_authorizer::sight;
 use super::respond;
 use super::settings::kafka_cluster_id;
-use super::sight::sight;
 use super::{Asked, Closing};
 use crate::host::dispatch::Flow;
 use crate::host::views::RequestContext;

@@ -17,13 +17,13 @@ use ringmain_wire::kafka::{Api, Elements, ErrorCode as KafkaError, Written};
 
 use super::brokers::Broker;
 use super::brokers::this_broker;
+use super::config_descriptions::{self, DescribedSetting, Kind};
 use super::errors::Refused;
 use super::long_lists::LongList;
 use super::long_lists::respond_with_list;
 use super::needs::Needs;
 use super::needs::has_needed;
 use super::settings::kafka_node_id;
-use super::settings_told::{self, DescribedSetting, Kind};
 use super::{Asked, Closing, throttles};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
@@ -147,7 +147,7 @@ fn told_settings<'a>(
     match resource.kind {
         TOPIC => match host.state.topic_named(name) {
             Some(topic) => {
-                let mut settings = settings_told::of_topic(&topic.configs);
+                let mut settings = config_descriptions::of_topic(&topic.configs);
                 settings.retain(|setting| shows_setting(host.authorizer().judge(), from, name, &setting.key));
                 Ok(settings)
             }
@@ -164,13 +164,16 @@ fn told_settings<'a>(
         GROUP => {
             let told = GROUP_SETTINGS.iter().map(|setting| {
                 let set = host.state.catalog.group_setting(name, setting);
-                settings_told::of_group(setting, set, host.groups.settings())
+                config_descriptions::of_group(setting, set, host.groups.settings())
             });
             Ok(told.collect())
         }
         BROKER if name == kafka_node_id(&host.state).to_string() => {
             let throttles = throttles::told(&host.state.catalog, Some(host.state.identity.node));
-            Ok(settings_told::of_broker(started_with(host, from)).into_iter().chain(throttles).collect())
+            Ok(config_descriptions::of_broker(started_with(host, from))
+                .into_iter()
+                .chain(throttles)
+                .collect())
         }
         BROKER => {
             let this = kafka_node_id(&host.state);

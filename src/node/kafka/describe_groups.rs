@@ -6,8 +6,8 @@ use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::describe_groups::{DescribeGroupsRequest, DescribedGroup, DescribedGroupMember};
 
 use super::groups::code_of;
-use super::several_groups::Wish;
-use super::several_groups::kafka_ask_about_groups;
+use super::multi_group::Wish;
+use super::multi_group::kafka_ask_about_groups;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;

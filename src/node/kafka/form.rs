@@ -10,6 +10,7 @@ use ringmain_wire::kafka::delete_topics::DeleteTopicsResponse;
 
 use super::alter_partition_reassignments::Reassigning;
 use super::brokers::Brokers;
+use super::config_changes::Changing;
 use super::create_partitions::Raising;
 use super::create_topics::Creating;
 use super::delete_topics::Deleting;
@@ -18,12 +19,11 @@ use super::describe_quorum::quorum;
 use super::groups::Named;
 use super::list_groups::Filter;
 use super::long_lists::answer_list;
-use super::settings_changed::Changing;
-use super::several_groups::SeveralGroups;
+use super::multi_group::SeveralGroups;
 use super::topics::Topics;
 use super::{
     Asked, acls, alter_client_quotas, alter_configs, describe_log_dirs, incremental_alter_configs,
-    list_transactions, metadata_told, users, write_txn_markers,
+    list_transactions, metadata_listing, users, write_txn_markers,
 };
 use crate::data::list_offsets::Listed;
 use crate::data::partition_tasks::TaskResult;
@@ -53,7 +53,7 @@ pub(super) enum Kept {
     EpochEnds(Topics),
     ProducerId,
     /// A Metadata request that waits for its topics to be auto-created.
-    Metadata(Box<metadata_told::Wanted>),
+    Metadata(Box<metadata_listing::Wanted>),
     CreateTopics(Creating),
     DeleteTopics(Deleting),
     CreatePartitions(Raising),
@@ -191,7 +191,7 @@ pub(crate) fn answer_kafka_decisions(
     let Form { version, correlation_id, kept } = form;
     let kept = match kept {
         Kept::Metadata(wanted) => {
-            let told = metadata_told::Told::new(&host.state, &host.kafka, *wanted, decisions);
+            let told = metadata_listing::Told::new(&host.state, &host.kafka, *wanted, decisions);
             return answer_list(host, key, version, correlation_id, told);
         }
         Kept::CreateTopics(creating) => {

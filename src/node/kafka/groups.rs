@@ -8,10 +8,10 @@ use ringmain_coordinators::groups::{Answer, GroupError, Request};
 use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 
+use super::client_authorizer::Sight;
+use super::client_authorizer::sight;
 use super::form::{Form, Kept};
 use super::needs::is_permitted;
-use super::sight::Sight;
-use super::sight::sight;
 use super::{
     Asked, Closing, consumer_group_heartbeat, heartbeat, join_group, leave_group, offset_fetch, sync_group,
 };

@@ -7,10 +7,10 @@ use ringmain_wire::kafka::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 
+use super::config_changes::{Change, Changing, Wanted};
 use super::errors::unless_known_elsewhere;
 use super::form::Kept;
 use super::needs::is_permitted;
-use super::settings_changed::{Change, Changing, Wanted};
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;

@@ -9,7 +9,7 @@ use super::Asked;
 use crate::host::ShardHost;
 use crate::host::connection::{AnswerKey, Segment};
 use crate::host::dispatch::Flow;
-use crate::host::long_answers::LongAnswer;
+use crate::host::incremental_responses::LongAnswer;
 
 /// The number of partitions whose encoding counts as one step of work.
 pub(super) const PARTITIONS_A_STEP: usize = 4;

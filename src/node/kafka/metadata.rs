@@ -13,7 +13,7 @@ use ringmain_wire::kafka::metadata::MetadataRequest;
 
 use super::errors::code_of;
 use super::form::Kept;
-use super::metadata_told::{Topics, Wanted};
+use super::metadata_listing::{Topics, Wanted};
 use super::needs::is_topic_permitted;
 use super::topics::NO_TOPIC;
 use super::{Asked, Closing};
@@ -181,7 +181,7 @@ mod tests {
     use crate::host::testing::{TestNode, config};
     use crate::kafka::describe_configs::TOPIC;
     use crate::kafka::long_lists::LongList;
-    use crate::kafka::metadata_told::Told;
+    use crate::kafka::metadata_listing::Told;
     use crate::kafka::testing::Client;
     use crate::peer::{Introduction, Links, PeerAddress};
 

@@ -10,6 +10,10 @@ mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
 mod api_versions;
 mod brokers;
+pub(crate) mod chunked_produce;
+mod client_authorizer;
+mod config_changes;
+mod config_descriptions;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
 mod create_partitions;
@@ -50,27 +54,23 @@ mod list_partition_reassignments;
 mod list_transactions;
 mod long_lists;
 mod metadata;
-mod metadata_told;
+mod metadata_listing;
+mod multi_group;
 mod nearest;
 mod needs;
 mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
+mod offset_lookup;
 #[cfg(test)]
 mod old_topics_tests;
-pub(crate) mod portions;
 mod produce;
 #[cfg(test)]
 mod quota_tests;
 mod registry;
 pub(crate) mod sasl;
 mod settings;
-mod settings_changed;
-mod settings_told;
-mod several_groups;
-mod sight;
-mod sought;
 mod sync_group;
 #[cfg(test)]
 mod testing;
@@ -102,15 +102,15 @@ use crate::kafka::api_versions::refuse_version;
 use crate::kafka::fence::fence_kafka;
 use crate::kafka::needs::is_permitted;
 use crate::kafka::sasl::handle_bare_sasl;
+use chunked_produce::Portions;
 use elect_leaders::Electing;
 use needs::Needs;
-use portions::Portions;
-use sought::Seeking;
+use offset_lookup::Seeking;
 
 pub use crate::host::disk_room::DiskRoom;
 pub use crate::host::kafka_settings::KafkaSettings;
+pub(crate) use client_authorizer::Sight;
 pub(crate) use form::Form;
-pub(crate) use sight::Sight;
 
 /// Kafka requests that are handled over several iterations of the event loop.
 #[derive(Debug, Default)]

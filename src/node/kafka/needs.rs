@@ -128,6 +128,6 @@ refuse_with! {
 }
 
 #[cfg(test)]
-mod questions;
+mod acl_matrix;
 #[cfg(test)]
 mod tests;

@@ -12,12 +12,12 @@ use ringmain_wire::kafka::offset_fetch::{
     OffsetFetchResponseTopics,
 };
 
+use super::client_authorizer::Sight;
 use super::form::Kept;
 use super::groups::kafka_ask_group;
 use super::groups::{Named, code_of};
-use super::several_groups::Wish;
-use super::several_groups::kafka_ask_about_groups;
-use super::sight::Sight;
+use super::multi_group::Wish;
+use super::multi_group::kafka_ask_about_groups;
 use super::topics::DENIED;
 use super::{Asked, Closing};
 use crate::host::ShardHost;

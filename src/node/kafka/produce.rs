@@ -12,11 +12,11 @@ use ringmain_wire::kafka::{ErrorCode as KafkaError, Records};
 
 use super::brokers::Broker;
 use super::brokers::refuse_led_elsewhere;
+use super::chunked_produce::begin_portions;
+use super::chunked_produce::needs_portions;
+use super::chunked_produce::produce_portions;
 use super::errors::code_of;
 use super::form::Kept;
-use super::portions::begin_portions;
-use super::portions::needs_portions;
-use super::portions::produce_portions;
 use super::respond;
 use super::topics::asked_topic;
 use super::topics::{PartRefused, Topic, Topics};

@@ -191,10 +191,10 @@ mod tests {
     use core::time::Duration;
 
     use ringmain_access::certificates::UserRules;
+    use ringmain_access::gateway_auth::Voucher;
     use ringmain_access::login::Logins;
     use ringmain_access::scram::Credentials;
     use ringmain_access::users::{Secret, User};
-    use ringmain_access::vouching::Voucher;
     use ringmain_client::scram::{AwaitsChallenge, Mechanism};
     use ringmain_metadata::catalog::Change;
     use ringmain_shard::event::{ConnectionId, Encryption, Ends, Listener};

@@ -5,9 +5,9 @@ use ringmain_metadata::layout::{LayoutChange, Rate};
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 
+use super::config_changes::{Change, Wanted};
+use super::config_descriptions::{DescribedSetting, Source};
 use super::errors::Refused;
-use super::settings_changed::{Change, Wanted};
-use super::settings_told::{DescribedSetting, Source};
 
 const KEYS: [(&str, Rate, &str); 3] = [
     (

@@ -14,7 +14,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::batch::{BatchBuilder, BatchHeader, Codec};
 use ringmain_wire::ids::{PartitionId, ShardId, TimestampMs};
 
-use super::post::MetadataPost;
+use super::messages::MetadataPost;
 use super::revocation::revoke;
 use crate::cluster::growth::placing::log_unavailable_nodes;
 use crate::host::ShardHost;

@@ -3,7 +3,7 @@
 
 use core::time::Duration;
 
-use ringmain_access::vouching::GATEWAY_NAME;
+use ringmain_access::gateway_auth::GATEWAY_NAME;
 use ringmain_access::wrong_port::{KNOWN_BY_BYTES, Speech};
 use ringmain_shard::time::Now;
 use ringmain_wire::native::errors::ErrorCode;

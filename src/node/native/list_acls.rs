@@ -9,7 +9,7 @@ use super::Form;
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
 use crate::host::dispatch::Flow;
-use crate::host::long_answers::LongAnswer;
+use crate::host::incremental_responses::LongAnswer;
 use crate::host::requester::Requester;
 
 /// The number of ACLs listed per step.

@@ -12,7 +12,7 @@ use super::topics::refuses_to_list;
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
 use crate::host::dispatch::Flow;
-use crate::host::long_answers::LongAnswer;
+use crate::host::incremental_responses::LongAnswer;
 use crate::host::requester::Requester;
 
 /// A response that is being built.

@@ -23,7 +23,7 @@ use crate::host::components::ShardState;
 use crate::host::connection::Segment;
 use crate::host::dispatch::Flow;
 use crate::host::error_codes::code_of;
-use crate::host::long_answers::LongAnswer;
+use crate::host::incremental_responses::LongAnswer;
 use crate::host::requester::Requester;
 use crate::host::views::Authorizer;
 

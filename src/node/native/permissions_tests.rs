@@ -1,10 +1,10 @@
 //! Each API with and without the permission that it needs.
 
+use ringmain_access::gateway_auth::KEYS_TOPIC;
 use ringmain_access::internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use ringmain_access::login::{Demand, Logins};
 use ringmain_access::permissions::{ANONYMOUS, Acl, USER};
 use ringmain_access::users::{Secret, User};
-use ringmain_access::vouching::KEYS_TOPIC;
 use ringmain_metadata::catalog::Change;
 use ringmain_shard::event::ConnectionId;
 use ringmain_wire::batch::{BatchBuilder, Codec};

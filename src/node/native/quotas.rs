@@ -14,7 +14,7 @@ use super::refuse;
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
 use crate::host::dispatch::Flow;
-use crate::host::long_answers::LongAnswer;
+use crate::host::incremental_responses::LongAnswer;
 use crate::host::mail::Mail;
 use crate::host::requester::Requester;
 

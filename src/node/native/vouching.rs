@@ -158,10 +158,10 @@ fn address_of(bytes: [u8; 16]) -> IpAddr {
 
 #[cfg(test)]
 mod tests {
+    use ringmain_access::gateway_auth::{KEYS_TOPIC, Voucher};
     use ringmain_access::login::Logins;
     use ringmain_access::scram::Credentials;
     use ringmain_access::users::{Secret, User};
-    use ringmain_access::vouching::{KEYS_TOPIC, Voucher};
     use ringmain_client::scram::Mechanism;
     use ringmain_metadata::catalog::Change;
     use ringmain_shard::event::ConnectionId;

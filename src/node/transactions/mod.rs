@@ -37,11 +37,11 @@ use ringmain_coordinators::transactions::coordinator::{Coordinator, Delivery};
 
 use self::slot::Slot;
 use self::topic::TopicCreation;
-use crate::cluster::certainty::Uncertain;
+use crate::cluster::leader_confirmation::Uncertain;
 use crate::coordinator_runtime::{SlotId, Slots};
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
-use crate::host::post::Post;
+use crate::host::outbox::Post;
 use crate::peer::Peer;
 
 /// The requester that waits for a response.

@@ -9,7 +9,7 @@ use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
 use ringmain_wire::peer::TransactionAnswer as Answer;
 
-use crate::cluster::certainty::Released;
+use crate::cluster::leader_confirmation::Released;
 use crate::data::produce::Begun;
 use crate::data::{Acks, Order, PartError, Within};
 use crate::host::ShardHost;

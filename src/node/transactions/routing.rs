@@ -17,7 +17,7 @@ use super::{Errand, Origin, Reach, Slot, Task};
 use crate::cluster::remote::RemoteRequest;
 use crate::host::ShardHost;
 use crate::host::mail::Mail;
-use crate::host::post::Letter;
+use crate::host::outbox::Letter;
 use crate::peer::{Kind, Peer, PeerFrame, encode};
 
 /// How long another node may take to respond. This is longer than a coordinator keeps any request waiting.

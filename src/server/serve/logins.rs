@@ -4,8 +4,8 @@ use std::io;
 
 use ring::rand::{SecureRandom, SystemRandom};
 use ringmain_access::certificates::UserRules;
+use ringmain_access::gateway_auth::Voucher;
 use ringmain_access::login::{Demand, Logins};
-use ringmain_access::vouching::Voucher;
 use ringmain_metadata::catalog::Catalog;
 use ringmain_tls::Tls;
 use tracing::warn;

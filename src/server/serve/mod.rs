@@ -1,13 +1,13 @@
 //! Runs a node: locks and boots its data directory, binds its ports, runs one thread per shard, and shuts them down gracefully.
 
-mod beside;
+mod boot_report;
 mod cores;
 mod descriptors;
 mod driver;
+mod embedded;
 mod encryption;
 mod error;
 mod filesystem;
-mod found;
 mod group_limits;
 mod host_memory;
 mod joining;
@@ -28,8 +28,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use ringmain_access::seats::Seats;
-use ringmain_access::vouching::Voucher;
+use ringmain_access::connection_permits::Seats;
+use ringmain_access::gateway_auth::Voucher;
 use ringmain_access::wrong_port::ClientPorts;
 use ringmain_gateway::{Gateway, GatewayOptions, Port};
 use ringmain_node::host::mail::QUEUE_ROOM;
@@ -53,10 +53,10 @@ use tracing::{info, warn};
 use crate::boot::disk::DataDirectory;
 use crate::boot::{BootOptions, Booted, Entropy};
 
-pub use beside::Beside;
 use descriptors::FileShare;
 pub use descriptors::raise_limit;
 use driver::Choice;
+pub use embedded::Beside;
 pub use error::ServeError;
 pub use group_limits::GroupLimits;
 pub use host_memory::{SHARD_BYTES_MIN, shards_with_room};

@@ -19,8 +19,8 @@ use rustix::fs::{
 };
 use tracing::debug;
 
+use super::boot_report::tell;
 use super::filesystem::{BTRFS, XFS};
-use super::found::tell;
 use crate::boot::disk::{DataDirectory, START_RESERVE};
 use crate::boot::{BootError, BootOptions, Booted, boot};
 

@@ -6,8 +6,8 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use ringmain_access::certificates::UserRules;
+use ringmain_access::connection_permits::ConnectionLimits;
 use ringmain_access::login::Demand;
-use ringmain_access::seats::ConnectionLimits;
 use ringmain_metadata::coordinator_settings::GroupSettings;
 use ringmain_node::kafka::KafkaSettings;
 use ringmain_node::peer::{PeerAddress, host_of};

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
+use ringmain_access::connection_permits::Seats;
 use ringmain_access::login::Logins;
-use ringmain_access::seats::Seats;
 use ringmain_access::wrong_port::ClientPorts;
 use ringmain_metadata::coordinator_settings::GroupSettings;
 use ringmain_node::host::mail::Mail;
-use ringmain_node::host::surroundings::EncryptionTold;
+use ringmain_node::host::node_info::EncryptionTold;
 use ringmain_node::host::{HostConfig, ShardHost, StartHistory};
 use ringmain_node::kafka::KafkaSettings;
 use ringmain_node::peer::Links;

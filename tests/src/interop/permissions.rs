@@ -15,7 +15,7 @@ use super::kafka::Kafka;
 use super::program::Programs;
 use super::raw::exchange_on;
 
-#[path = "../../../src/node/kafka/needs/questions.rs"]
+#[path = "../../../src/node/kafka/needs/acl_matrix.rs"]
 mod questions;
 
 /// Somebody who has not logged in, and one who may do everything.

@@ -16,7 +16,7 @@
 //! all three. If the first files have been recycled, the log begins with the first group of the first remaining file.
 
 mod ahead;
-mod mend;
+mod repair;
 mod report;
 mod source;
 
@@ -28,7 +28,7 @@ pub use source::{LogSource, ReadFailed};
 use crate::block::BLOCK_BYTES;
 use crate::group::{Generation, GroupDamage, GroupHeader, LogId, LogSalt, Sequence, note, parse_directory};
 use ahead::{Ahead, Place, Search, look_ahead};
-use mend::HeaderLeft;
+use repair::HeaderLeft;
 use source::{ReadWindow, usable_bytes};
 
 /// Bytes read at a time, unless a single group is larger. A group that straddles two chunks is copied into the second, and takes memory in

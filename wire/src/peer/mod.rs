@@ -25,7 +25,6 @@
 //! - A new record format in the metadata log also gets a version. Such a record is written only once every member supports it.
 
 mod clients;
-mod copies;
 mod founding;
 mod greeting;
 mod growth;
@@ -33,6 +32,7 @@ mod identity;
 mod inquiry;
 mod lease;
 mod progress;
+mod replication;
 mod requests;
 mod transactions;
 
@@ -41,7 +41,6 @@ use core::fmt;
 use bytes::Bytes;
 
 pub use self::clients::{Leads, Listens, RunsOn, ShardPorts};
-pub use self::copies::{Copies, CopyEntry, CopyPart, CopyWord, Held, LogPosition};
 pub use self::founding::Standing;
 pub use self::greeting::{Hello, Introduction, Reason, Refusal, Welcome};
 pub use self::growth::{Admission, Application, DecideLayout, GiveWay, MoveReport, Moves, Site};
@@ -49,6 +48,7 @@ pub use self::identity::{Identify, Identity, Instance};
 pub use self::inquiry::{AskHeat, AskReplicas, Clock, HeatTold, Replicas, SyncReport};
 pub use self::lease::{AuthMode, LeaseGrant, LeaseRequest};
 pub use self::progress::DiskProgress;
+pub use self::replication::{Copies, CopyEntry, CopyPart, CopyWord, Held, LogPosition};
 pub use self::requests::{
     AskGroup, Decide, DecideAcls, DecideQuota, DecideUser, DecidedOn, FindOn, FoundOn, GroupAnswered,
     ListChange, Outcome, PaceTold, ProduceOn, ProducedOn, Question, ReadOn, RecordsOn, Sought,

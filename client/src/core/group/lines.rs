@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 
 use super::loans::Standing;
-use super::places::Partition;
+use super::positions::Partition;
 
 /// The records of one partition that have the same key. A record without a key forms its own line.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use ringmain_wire::ids::Offset;
 
-use super::places::Partition;
+use super::positions::Partition;
 use crate::core::Record;
 
 /// Identifies a record that was handed to the application.

@@ -1,16 +1,16 @@
 //! Consumer groups: the logic of one member, and requests about any group. Uses no sockets or clocks.
 //!
-//! Reading order: `member` (joining, reading, committing and leaving), `places` (its positions), `loans` (records being processed),
-//! `assignment` (which member reads what), `asking` (requests to the broker). Also `lines` (per-key ordering in a pool of tasks) and
+//! Reading order: `member` (joining, reading, committing and leaving), `positions` (its positions), `loans` (records being processed),
+//! `assignment` (which member reads what), `requests` (requests to the broker). Also `lines` (per-key ordering in a pool of tasks) and
 //! `provenance` (headers of dead letters).
 
-mod asking;
 mod assignment;
 mod lines;
 mod loans;
 mod member;
-mod places;
+mod positions;
 mod provenance;
+mod requests;
 
 use core::time::Duration;
 use std::ops::Range;
@@ -21,14 +21,14 @@ use ringmain_wire::ids::Offset;
 use super::{ClientCore, ConsumerKey, RequestId};
 use crate::error::ClientError;
 
-pub(crate) use self::asking::{Asked, GroupRequests, Loaded, Question};
 pub(crate) use self::lines::{Line, Lines};
 pub(crate) use self::loans::{Loan, Standing};
 pub use self::member::LeaveError;
 pub(crate) use self::member::{Aside, Counted, Member, Task, Terms};
-pub use self::places::Uncommitted;
-pub(crate) use self::places::{Begun, Partition};
+pub use self::positions::Uncommitted;
+pub(crate) use self::positions::{Begun, Partition};
 pub use self::provenance::Provenance;
+pub(crate) use self::requests::{Asked, GroupRequests, Loaded, Question};
 
 impl ClientCore {
     /// Sends a group request, on the connection of `member` if one is given.

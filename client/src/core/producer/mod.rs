@@ -1,11 +1,11 @@
 //! Turns records into batches and requests: partitioning, lingering, ordering and sequence numbers across retries, and delivery reports.
 
-mod answers;
 mod buffers;
 mod config;
 pub(crate) mod outbox;
 mod queue;
 mod record;
+mod responses;
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -1,14 +1,14 @@
 //! Members of consumer groups: the application's handle, and the task that drives the core's state machine.
 
-mod attending;
+mod admin;
 mod committing;
 mod config;
 mod dead_letters;
 mod jobs;
 mod leaving;
-mod placing;
+mod member_driver;
 mod pool;
-mod questions;
+mod start_offsets;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -20,18 +20,18 @@ use ringmain_wire::native::groups::CommitOffsetsRequest;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::AbortHandle;
 
-use self::attending::Attending;
+use self::member_driver::Attending;
 use super::{Client, Consumer, Phase, Shared, Start, State};
 use crate::core::group::{Member, Partition};
 use crate::core::{ClientCore, ConsumerKey, Fetched, Position, Record};
 use crate::error::ClientError;
 
+pub use self::admin::{assigned_partitions, subscribed_topics};
 pub use self::committing::Committer;
 pub use self::config::{GroupConfig, Rebalance, RebalanceKind};
 pub use self::dead_letters::DeadLetters;
 pub use self::jobs::{Chunk, Job, Jobs};
 pub use self::pool::{PoolError, WorkerPool};
-pub use self::questions::{assigned_partitions, subscribed_topics};
 
 /// A member of a consumer group: reads its assigned partitions of some topics and commits the group's offsets.
 ///

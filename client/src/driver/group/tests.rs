@@ -88,12 +88,12 @@ async fn a_partition_that_is_found_late_is_read_when_the_member_knows_of_it_and_
     let member = member(&client).await;
     let second: Partition = (Arc::from(TOPIC), PartitionIndex(1));
     let found =
-        placing::find(&attending(&client, &member), vec![(second.clone(), None)], true).await.unwrap();
+        start_offsets::find(&attending(&client, &member), vec![(second.clone(), None)], true).await.unwrap();
     let key = member.consumer.key();
     let is_read = || member.consumer.position(TOPIC, second.1).is_some();
     // The program may take records at any time: nobody would note that these are done.
     assert!(!is_read() && !member.assignment().contains(&second));
-    client.shared().command(|state, now| placing::begin(state, now, key, Ok(found)));
+    client.shared().command(|state, now| start_offsets::begin(state, now, key, Ok(found)));
     assert!(is_read() && member.assignment().contains(&second));
 }
 
@@ -107,7 +107,7 @@ async fn a_partition_that_nobody_leads_keeps_no_member_from_the_others_for_ever(
     let find = async |waits| {
         let partition = |index| -> Partition { (Arc::from(TOPIC), PartitionIndex(index)) };
         let partitions = (1..4).map(|index| (partition(index), None)).collect();
-        let found = placing::find(&attending, partitions, waits).await;
+        let found = start_offsets::find(&attending, partitions, waits).await;
         found.map(|found| found.begun.iter().map(|begun| begun.partition.1.get()).collect::<Vec<u32>>())
     };
     let early = find(true).await;

@@ -1,10 +1,10 @@
 //! Transactions: records in many partitions and offsets of groups, committed atomically.
 //!
-//! Reading order: this file (the producer, and how a transaction ends), `open` (an open transaction), `line` (requests), `questions`.
+//! Reading order: this file (the producer, and how a transaction ends), `open` (an open transaction), `line` (requests), `admin`.
 
+mod admin;
 mod line;
 mod open;
-mod questions;
 
 use std::time::Duration;
 

@@ -7,11 +7,11 @@
 mod bucket;
 mod cache;
 mod config;
-mod former_logs;
 mod full_disk;
 pub mod job;
 mod obstacles;
 mod pace;
+mod previous_logs;
 mod salvage;
 mod stranded;
 mod windows;

@@ -5,7 +5,7 @@
 //! assignments are opaque here, so cooperative rebalancing needs no special support.
 //!
 //! Reading order: this file (the tables), `join` (join requests), `rebalance` (from one generation to the next), `sync` (assignments),
-//! `leave` (departures and expiry), `speak` (heartbeats and commit checks), `handover` (conversion to the consumer protocol), `coverage`
+//! `leave` (departures and expiry), `validation` (heartbeats and commit checks), `handover` (conversion to the consumer protocol), `coverage`
 //! (unassigned partitions), `describe`.
 
 mod coverage;
@@ -15,8 +15,8 @@ mod join;
 mod leave;
 mod member;
 mod rebalance;
-mod speak;
 mod sync;
+mod validation;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

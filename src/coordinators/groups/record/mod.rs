@@ -18,7 +18,7 @@ use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex, TimestampMs, Topic
 
 pub(super) use self::consumer::ConsumerRecord;
 use self::fields::{Reader, Writer};
-use super::doubts::OffsetPlace;
+use super::uncertain_offsets::OffsetPlace;
 use super::{Committed, Name};
 
 /// A decoded record, which sets part of a group's state.

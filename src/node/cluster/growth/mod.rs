@@ -31,7 +31,7 @@ use super::Cluster;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
-use crate::metadata::post::MetadataPost;
+use crate::metadata::messages::MetadataPost;
 use crate::peer::{Kind, Peer, PeerAddress, PeerFrame, encode};
 
 pub(crate) use joining::Admitting;

@@ -1,8 +1,8 @@
 //! Guards for the settings of internal topics, shared by all protocols. Consumer group settings are stored among those of
 //! `__consumer_offsets`, and require the group's ACL however a client accesses them.
 
+use ringmain_access::gateway_auth::KEYS_TOPIC;
 use ringmain_access::permissions::{Operation, Resource};
-use ringmain_access::vouching::KEYS_TOPIC;
 use ringmain_metadata::controller::{Command, Refusal};
 use ringmain_metadata::group_settings::group_of_key;
 use ringmain_shard::reason::Reason;

@@ -1,7 +1,7 @@
+use ringmain_access::gateway_auth::KEYS_TOPIC;
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
 use ringmain_access::login::{Demand, Logins};
 use ringmain_access::permissions::AlterAcls;
-use ringmain_access::vouching::KEYS_TOPIC;
 use ringmain_metadata::catalog::Change;
 use ringmain_shard::event::{ConnectionId, Listener};
 use ringmain_wire::ids::TopicId;
@@ -10,7 +10,7 @@ use ringmain_wire::kafka::{
 };
 use ringmain_wire::native::messages::ConfigEntry;
 
-use super::questions::{self, Broker};
+use super::acl_matrix::{self, Broker};
 use super::*;
 use crate::host::testing::TestNode;
 use crate::kafka::describe_configs::TOPIC;
@@ -39,8 +39,8 @@ fn every_api_answers_like_kafka_with_and_without_each_permission() {
     let logins = || Logins::new(Demand::Optional, &[7; 32]);
     let mut node = TestNode::new(2, |host| host.with_logins(logins()));
     let connection = node.connect(0, Listener::Kafka);
-    let told = questions::answers(&mut Node { node, connection });
-    assert_eq!(questions::difference(&told), None);
+    let told = acl_matrix::answers(&mut Node { node, connection });
+    assert_eq!(acl_matrix::difference(&told), None);
 }
 
 #[test]

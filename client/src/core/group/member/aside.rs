@@ -8,7 +8,7 @@ use ringmain_wire::native::groups::{
 
 use super::Member;
 use super::outcome::is_passing;
-use crate::core::group::places::Partition;
+use crate::core::group::positions::Partition;
 use crate::error::{ClientError, Fault};
 
 /// The delay between two attempts.

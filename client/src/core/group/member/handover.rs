@@ -10,7 +10,7 @@ use ringmain_wire::consumer_protocol::{Shares, encode_keeping, encode_subscripti
 use ringmain_wire::ids::Offset;
 
 use super::{Member, Phase, Task};
-use crate::core::group::places::Partition;
+use crate::core::group::positions::Partition;
 
 /// How long partitions that are ready to be released wait for the rest, to save the group a rebalance.
 const TOGETHER_FOR: Duration = Duration::from_secs(1);

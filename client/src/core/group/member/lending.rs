@@ -10,7 +10,7 @@ use ringmain_wire::ids::Offset;
 use super::{Member, Phase};
 use crate::core::Record;
 use crate::core::group::loans::{Loan, Standing};
-use crate::core::group::places::Partition;
+use crate::core::group::positions::Partition;
 
 /// Loan state that persists across generations.
 #[derive(Debug, Default)]

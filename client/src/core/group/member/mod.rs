@@ -3,12 +3,12 @@
 //! It runs one task at a time: [`Member::poll_task`] returns the task, and the matching `handle_*` method takes its result.
 //!
 //! Reading order: this file (state and application calls), `task` (the next task), `outcome` (handling results), `handover` (cooperative
-//! rebalances), `aside` (work while waiting for other members), `lending` (concurrently processed records), `farewell` (leaving within a
+//! rebalances), `aside` (work while waiting for other members), `lending` (concurrently processed records), `leaving` (leaving within a
 //! deadline).
 
 mod aside;
-mod farewell;
 mod handover;
+mod leaving;
 mod lending;
 mod outcome;
 mod task;
@@ -24,13 +24,13 @@ use ringmain_wire::native::groups::{
 };
 
 pub(crate) use self::aside::Aside;
-use self::farewell::Farewell;
-pub use self::farewell::LeaveError;
 use self::handover::Handover;
+use self::leaving::Farewell;
+pub use self::leaving::LeaveError;
 use self::lending::Lending;
 pub(crate) use self::task::Task;
 use super::assignment::Assignor;
-use super::places::{Begun, Partition, Places};
+use super::positions::{Begun, Partition, Places};
 use crate::core::backoff::Jitter;
 use crate::error::ClientError;
 

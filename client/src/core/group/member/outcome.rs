@@ -12,7 +12,7 @@ use ringmain_wire::native::groups::{
 
 use super::{Counted, Member, Phase};
 use crate::core::group::assignment::Assignor;
-use crate::core::group::places::{Begun, Partition};
+use crate::core::group::positions::{Begun, Partition};
 use crate::error::{ClientError, Fault};
 
 /// The maximum heartbeat interval.

@@ -12,7 +12,7 @@ use ringmain_wire::native::groups::{
 
 use super::{Member, Phase};
 use crate::core::group::assignment::Assignor;
-use crate::core::group::places::Partition;
+use crate::core::group::positions::Partition;
 
 /// A task for the driver to run.
 #[derive(Debug, PartialEq, Eq)]

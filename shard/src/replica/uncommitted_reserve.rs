@@ -12,7 +12,7 @@ use crate::store::Store;
 use crate::time::Mono;
 
 use super::Replicas;
-use super::copy::Role;
+use super::replica_state::Role;
 
 /// A node is considered unresponsive if its replicas lag for this long while a majority is waiting for it.
 const SILENT_AFTER: Duration = Duration::from_secs(1);
@@ -63,9 +63,9 @@ mod tests {
     use ringmain_wire::peer::Peer;
 
     use super::*;
-    use crate::replica::copy::Copy;
     use crate::replica::leading::Leading;
     use crate::replica::position::Position;
+    use crate::replica::replica_state::Copy;
     use crate::replica::testing::store;
     use crate::store::ProduceOutcome;
 

@@ -4,7 +4,7 @@ use core::fmt;
 use core::time::Duration;
 
 use super::Member;
-use crate::core::group::places::Uncommitted;
+use crate::core::group::positions::Uncommitted;
 use crate::error::ClientError;
 
 /// The maximum part of the time to leave that is reserved for the final commit and the leave request.

@@ -14,10 +14,10 @@ use ringmain_wire::kafka::describe_groups::DescribeGroupsResponse;
 use ringmain_wire::kafka::offset_fetch::OffsetFetchResponse;
 use ringmain_wire::kafka::{Api, Elements, Written};
 
+use super::client_authorizer::Sight;
 use super::form::{Form, Kept};
 use super::needs::Needs;
 use super::needs::has_needed;
-use super::sight::Sight;
 use super::{Asked, Closing, consumer_group_describe, delete_groups, describe_groups, offset_fetch};
 use crate::host::ShardHost;
 use crate::host::connection::Segment;

@@ -2,7 +2,7 @@
 //! over several event loop iterations before any shard is queried.
 //!
 //! Meanwhile the frame stays in the receive buffer and later requests on the connection wait, as with [chunked produce
-//! requests](super::portions).
+//! requests](super::chunked_produce).
 
 use std::collections::BTreeMap;
 use std::vec;

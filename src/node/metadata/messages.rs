@@ -13,8 +13,8 @@ use crate::cluster::lease::LeaseStatus;
 use crate::cluster::relay::RelayPost;
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
+use crate::host::outbox::Letter;
 use crate::host::peers::Asking;
-use crate::host::post::Letter;
 
 /// One message in an envelope between shards. Messages are handled in the order in which they were sent, so a shard that receives a
 /// decision has already applied the changes before it.

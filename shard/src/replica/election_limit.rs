@@ -11,7 +11,7 @@ use ringmain_wire::ids::PartitionId;
 use crate::time::Mono;
 
 use super::Replicas;
-use super::copy::{Copy, Role};
+use super::replica_state::{Copy, Role};
 
 /// The maximum number of concurrent elections in which a shard is a candidate. Others start as these end.
 pub(super) const ELECTIONS_MAX: usize = 512;

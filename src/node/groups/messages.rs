@@ -9,7 +9,7 @@ use ringmain_wire::ids::{PartitionIndex, ShardId};
 use super::Asker;
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
-use crate::host::post::Letter;
+use crate::host::outbox::Letter;
 
 /// One message in an envelope between shards.
 #[derive(Debug)]

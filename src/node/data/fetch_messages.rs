@@ -9,7 +9,7 @@ use super::gathering::Telling;
 use super::{FetchPart, FetchedPart};
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
-use crate::host::post::Letter;
+use crate::host::outbox::Letter;
 use crate::host::requests::{Asker, LocalFetch};
 
 /// A fetch message in an envelope between shards.

@@ -1,10 +1,10 @@
 //! Holds back responses that are valid only if this node still leads a partition. It may just have been replaced, so they wait until a
-//! majority of the replicas has [confirmed its leadership](ringmain_shard::replica::roll_call).
+//! majority of the replicas has [confirmed its leadership](ringmain_shard::replica::leadership_check).
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
-use ringmain_shard::replica::roll_call::{Attendance, RollCall};
+use ringmain_shard::replica::leadership_check::{Attendance, RollCall};
 use ringmain_shard::store::Store;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::PartitionId;

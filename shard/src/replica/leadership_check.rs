@@ -9,10 +9,10 @@ use ringmain_wire::ids::{LeaderEpoch, PartitionId};
 use crate::store::Store;
 
 use super::Replicas;
-use super::copy::Role;
 use super::election::Head;
 use super::follower::{Asked, Follower};
 use super::message::Answer;
+use super::replica_state::Role;
 
 /// Identifies a request to confirm that this node leads a partition.
 #[derive(Clone, Copy, Debug)]

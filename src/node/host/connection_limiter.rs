@@ -7,7 +7,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ringmain_access::seats::{Full, Seat, Seats};
+use ringmain_access::connection_permits::{Full, Seat, Seats};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::{ConnectionId, Listener};
 use ringmain_shard::time::Mono;
@@ -190,9 +190,9 @@ impl AccessControl {
 mod tests {
     use core::num::NonZeroU32;
 
+    use ringmain_access::connection_permits::ConnectionLimits;
+    use ringmain_access::gateway_auth::{GATEWAY_NAME, Voucher};
     use ringmain_access::login::{Demand, Logins};
-    use ringmain_access::seats::ConnectionLimits;
-    use ringmain_access::vouching::{GATEWAY_NAME, Voucher};
     use ringmain_shard::event::Ends;
     use ringmain_wire::native::errors::ErrorCode;
     use ringmain_wire::native::frame::{self, Api, Body, FRAME_BYTES_MAX_DEFAULT, PROTOCOL_VERSION};

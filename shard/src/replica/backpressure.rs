@@ -5,9 +5,9 @@ use ringmain_wire::ids::PartitionId;
 use crate::store::Store;
 
 use super::Replicas;
-use super::copy::Role;
 use super::following::note_marks;
 use super::message::{Answer, Append, Body, Message};
+use super::replica_state::Role;
 
 impl Replicas {
     /// Records the size of a batch that a replica could not append for lack of capacity, or `None` if it appended everything.
@@ -71,9 +71,9 @@ mod tests {
     use ringmain_wire::peer::Peer;
 
     use super::*;
-    use crate::replica::copy::{Copy, Following};
     use crate::replica::message::Entry;
     use crate::replica::position::Position;
+    use crate::replica::replica_state::{Copy, Following};
     use crate::replica::testing::{ID, copy_on, follower, store};
     use crate::time::Mono;
 

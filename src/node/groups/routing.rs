@@ -13,7 +13,7 @@ use ringmain_wire::native::transactions::TransactionErrorCode;
 use ringmain_wire::peer::TransactionAnswer;
 
 use super::list::{GroupList, Reader};
-use super::post::GroupPost;
+use super::messages::GroupPost;
 use super::several::SeveralAnswers;
 use super::slot::Slot;
 use super::{Asker, GROUPS_BYTES_MAX, audit};

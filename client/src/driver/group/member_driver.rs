@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use tokio::time::timeout_at;
 
 use super::config::{GroupConfig, RebalanceKind};
-use super::{Attendance, Client, Consumer, State, Waiter, assigned_partitions, placing};
+use super::{Attendance, Client, Consumer, State, Waiter, assigned_partitions, start_offsets};
 use crate::core::group::{Aside, Counted, Member, Partition, Task};
 use crate::core::{ConsumerKey, Topic};
 use crate::error::ClientError;
@@ -98,7 +98,7 @@ impl Attending {
                 Task::Begin(partitions) => {
                     let is_assignment = partitions.iter().all(|(_, known)| known.is_none());
                     let waits = self.tell(|member, now| member.waits_for_leaders(now)) == Some(true);
-                    let found = placing::find(&self, partitions, waits).await;
+                    let found = start_offsets::find(&self, partitions, waits).await;
                     // Some partitions may be found later than others.
                     let is_first = self.tell(|member, _| member.is_beginning()) == Some(true);
                     if let Ok(found) = &found
@@ -113,7 +113,7 @@ impl Attending {
                         self.config.listener.tell(RebalanceKind::Assigned, partitions);
                     }
                     let key = self.consumer.key();
-                    self.client.shared().command(|state, now| placing::begin(state, now, key, found));
+                    self.client.shared().command(|state, now| start_offsets::begin(state, now, key, found));
                 }
                 Task::Heartbeat(request) => {
                     let timeout = self.config.terms.session_timeout / 2;
@@ -261,10 +261,10 @@ impl Attending {
     async fn count(&self, topics: BTreeSet<String>) -> Result<Counted, ClientError> {
         let metadata = self.client.metadata(Some(topics.into_iter().collect())).await?;
         let count = |partitions: usize| u32::try_from(partitions).unwrap_or(u32::MAX);
-        let known = placing::existing(metadata)?;
+        let known = start_offsets::existing(metadata)?;
         for topic in &known {
             // If a topic was recreated, no offset of the old one must be committed when its partitions are released.
-            placing::renew(&self.client, topic).await?;
+            start_offsets::renew(&self.client, topic).await?;
         }
         let known = known.into_iter();
         Ok(known.map(|topic| (topic.name, (topic.id, count(topic.partitions.len())))).collect())

@@ -13,8 +13,8 @@ use ringmain_wire::native::frame::{self, Api};
 use ringmain_wire::peer::{AskGroup, GroupAnswered};
 
 use super::Asker;
-use super::ask::{GroupGather, Original};
 use super::list::Reader;
+use super::routing::{GroupGather, Original};
 use crate::cluster::relay::Relayed;
 use crate::cluster::remote::RemoteRequest;
 use crate::host::ShardHost;

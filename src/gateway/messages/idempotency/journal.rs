@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ringmain_access::vouching::KEYS_TOPIC as TOPIC;
+use ringmain_access::gateway_auth::KEYS_TOPIC as TOPIC;
 use ringmain_client::{
     Client, ClientError, ConfigEntry, ConsumerConfig, CreateTopicRequest, ErrorCode, Fetched, Offset,
     PartitionIndex, ProduceRecord, Producer, ProducerEpoch, ProducerId, ProducerIdentity, Record, Start,
@@ -17,9 +17,9 @@ use tokio::time::timeout;
 use super::ledger::{Begun, KEPT_FOR, Key, LINE_GONE};
 use crate::broker::ANSWER_WITHIN;
 use crate::clock::now_ms;
-use crate::messages::place::Reading;
 use crate::messages::producers;
 use crate::messages::scan::{Scan, check_topic};
+use crate::messages::selection::Reading;
 use crate::problem::Problem;
 
 /// A single partition gives the journal a total order.

@@ -12,7 +12,7 @@ use ringmain_wire::native::groups::{
 };
 use ringmain_wire::native::messages::TopicMetadata;
 
-use super::attending::Attending;
+use super::member_driver::Attending;
 use super::{Attendance, State};
 use crate::core::group::{Begun, Partition};
 use crate::core::{ClientCore, ConsumerKey, PartitionEnds};

@@ -7,8 +7,8 @@ use ringmain_commands::failure::Failure;
 use ringmain_wire::ids::PartitionIndex;
 
 use super::TOPIC;
+use super::data_dir::Place;
 use super::orders::Order;
-use super::place::Place;
 
 /// Keeps the demo from mixing synthetic orders with a user's own data.
 ///

@@ -24,7 +24,7 @@ use tracing::error;
 
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
-use crate::metadata::post::MetadataPost;
+use crate::metadata::messages::MetadataPost;
 use crate::peer::{Introduction, Kind, Links, Loss, Peer, PeerFrame, encode};
 
 /// How long a starting node waits for what others remember; a host without power never responds.

@@ -12,9 +12,9 @@ use ringmain_wire::kafka::alter_configs::AlterConfigsResourceResponse;
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::ListChange;
 
+use super::config_descriptions::{DescribedSetting, Kind, default_of, is_known, of_topic, read_value};
 use super::describe_configs::{BROKER, GROUP, TOPIC, thing_of};
 use super::errors::{Refused, code_of_decision};
-use super::settings_told::{DescribedSetting, Kind, default_of, is_known, of_topic, read_value};
 use super::throttles;
 
 /// A change to one setting.
