@@ -70,9 +70,9 @@ pub enum Reason {
     /// The disk has no space for more records.
     DiskFull,
     /// The partition has too few in-sync replicas. Nothing was stored.
-    TooFewCopies,
+    TooFewReplicas,
     /// The batch is stored, but on fewer replicas than the topic requires.
-    StoredOnTooFewCopies,
+    StoredOnTooFewReplicas,
     /// No coordinator has recently confirmed that the partition belongs to the batch's transaction. Nothing was stored.
     NotEnrolled,
 
@@ -97,8 +97,8 @@ impl Reason {
                 | Self::TimedOut
                 | Self::OverBudget
                 | Self::DiskFull
-                | Self::TooFewCopies
-                | Self::StoredOnTooFewCopies
+                | Self::TooFewReplicas
+                | Self::StoredOnTooFewReplicas
                 | Self::NotEnrolled
         )
     }
@@ -139,8 +139,8 @@ impl fmt::Display for Reason {
             Self::TimedOut => "it took too long",
             Self::OverBudget => "memory, log space or descriptors are exhausted",
             Self::DiskFull => "the disk is full",
-            Self::TooFewCopies => "too few replicas of the partition are in sync",
-            Self::StoredOnTooFewCopies => "it is stored on too few replicas",
+            Self::TooFewReplicas => "too few replicas of the partition are in sync",
+            Self::StoredOnTooFewReplicas => "it is stored on too few replicas",
             Self::PartitionDamaged => "the partition is damaged",
             Self::StorageFailed => "storage has failed",
             Self::Internal => "an error inside the broker",

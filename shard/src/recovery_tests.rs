@@ -131,7 +131,7 @@ fn rot_with_a_readable_directory_hurts_only_the_partitions_it_names() {
 }
 
 #[test]
-fn a_copy_that_is_named_again_behind_rot_in_a_recycled_log_is_not_taken_for_a_new_one() {
+fn replica_reappearing_after_corruption_in_a_recycled_log_is_not_taken_for_new() {
     let of_metadata = |head: EntryHead| EntryHead { partition: PartitionId::METADATA, ..head };
     let (state, vote) = (head(EntryKind::State, 0, 4, 0), head(EntryKind::Vote, 0, 1, 0));
     for (lost, vote) in [
@@ -389,7 +389,7 @@ fn a_partition_that_its_state_calls_damaged_stays_so() {
 }
 
 #[test]
-fn a_copy_that_has_lost_the_batch_in_which_it_starts_is_damaged_and_ends_there() {
+fn replica_that_lost_its_first_batch_is_damaged_and_ends_there() {
     let mut recovery = Recovery::default();
     put_state(&mut recovery, 5, (4, 6), false, 1);
     recovery.handle_rot(&rot(Lost::Entries(vec![head(EntryKind::Carried, 0, 4, 2)])), PLACE);

@@ -40,7 +40,7 @@ pub struct Topic {
     /// The number of replicas of the first partition.
     pub replication_factor: u16,
     /// The replication factor is low only for lack of nodes, and is raised as soon as there are enough.
-    pub wants_copies: bool,
+    pub wants_replicas: bool,
     /// Settings that differ from the defaults, by Kafka's key.
     pub configs: BTreeMap<String, String>,
     /// The parsed `configs`, cached because every batch needs them.
@@ -248,7 +248,7 @@ impl Catalog {
                     configs: BTreeMap::new(),
                     settings: SettingsInForce::default(),
                     has_group_changes: false,
-                    wants_copies: *replication_factor < REPLICATION_FACTOR_DEFAULT
+                    wants_replicas: *replication_factor < REPLICATION_FACTOR_DEFAULT
                         && usize::from(*replication_factor) >= self.staying().count(),
                     places: Places::default(),
                 };
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_have_copies_on_some_nodes_of_a_cluster_and_on_one_that_is_alone() {
+    fn partitions_have_replicas_on_some_cluster_nodes_or_on_the_standalone_node() {
         let mut catalog = Catalog::default();
         catalog.apply(&create(1, "alone", 1));
         let nodes = [1, 2, 3].map(NodeId);
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_that_are_added_have_their_copies_on_the_disks_that_there_are_by_then() {
+    fn added_partitions_have_their_replicas_on_the_current_disks() {
         let members = |copies: [u64; 3]| {
             let members = [1, 2, 3].map(NodeId).into_iter().zip(copies);
             let members = members.map(|(node, copy)| ReplicaId { node, copy }).collect();
@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_wants_more_copies_in_sync_than_it_has_says_so() {
+    fn topic_with_min_isr_above_its_replica_count_reports_it() {
         let problem = |needed: &str| {
             let mut payments = create(1, "payments", 1);
             if let Change::CreateTopic { replication_factor, configs, .. } = &mut payments {

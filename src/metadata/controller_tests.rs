@@ -183,7 +183,7 @@ fn thousands_of_groups_can_have_settings_and_who_sets_too_many_is_told_what_to_d
 }
 
 #[test]
-fn who_wants_more_replicas_than_there_are_nodes_is_told_how_many_there_are() {
+fn replication_factor_above_the_node_count_reports_the_node_count() {
     let refused = |nodes: u32| {
         let mut catalog = Catalog::default();
         let members = (1..=nodes).map(|node| ReplicaId { node: NodeId(node), copy: 1 }).collect();

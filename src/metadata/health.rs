@@ -64,7 +64,7 @@ pub fn leaderless_words(count: u64) -> String {
 }
 
 /// Returns the message for partitions that are under-replicated because of these nodes.
-pub fn under_replicated_words(count: u64, behind: &[NodeBehind]) -> String {
+pub fn under_replicated_message(count: u64, behind: &[NodeBehind]) -> String {
     let (partitions, have, _, their) = numbered(count);
     format!(
         "{partitions} led here {have} fewer replicas in sync than there should be: {}; all of {their} nodes have to be up",

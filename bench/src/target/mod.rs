@@ -247,7 +247,7 @@ impl ProduceOptions {
     }
 
     /// Refuses several copies for a target that is measured with one.
-    fn check_one_copy(&self, product: &str) -> Result<(), TargetError> {
+    fn check_single_replica(&self, product: &str) -> Result<(), TargetError> {
         match self.replicas {
             Some(2..) => {
                 let message =

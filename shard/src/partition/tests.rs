@@ -233,7 +233,7 @@ fn only_what_is_durably_settled_is_evicted() {
 }
 
 #[test]
-fn what_a_damaged_copy_says_of_itself_ends_where_its_records_do() {
+fn state_of_a_damaged_replica_ends_where_its_records_do() {
     let mut copy = Partition::new_replica(PartitionId::METADATA);
     copy.replayed_epoch_start(LeaderEpoch(1), Offset(0), Voters::default(), place(1));
     copy.mark_damaged();
@@ -244,7 +244,7 @@ fn what_a_damaged_copy_says_of_itself_ends_where_its_records_do() {
 }
 
 #[test]
-fn a_damaged_copy_knows_the_epochs_of_its_batches_although_the_log_has_lost_where_they_began() {
+fn damaged_replica_knows_its_batch_epochs_although_the_log_lost_their_starts() {
     let mut copy = Partition::new_replica(PartitionId::METADATA);
     let bytes = stamped(&batch(7, 0, 0, 2), Offset(0));
     copy.replayed(&header(7, 0, 0, 2), LeaderEpoch(1), bytes, 100, place(1));
@@ -255,7 +255,7 @@ fn a_damaged_copy_knows_the_epochs_of_its_batches_although_the_log_has_lost_wher
 }
 
 #[test]
-fn what_is_left_of_a_damaged_copy_is_followed_by_the_next_epoch() {
+fn rest_of_a_damaged_replica_is_followed_by_the_next_epoch() {
     let mut copy = Partition::new_replica(PartitionId::METADATA);
     copy.replayed_epoch_start(LeaderEpoch(1), Offset(0), Voters::default(), place(1));
     copy.mark_damaged();
@@ -290,7 +290,7 @@ fn voters_are_kept_once_however_many_epochs_they_elect() {
 }
 
 #[test]
-fn a_copy_forgets_the_epochs_of_what_it_has_let_go() {
+fn replica_forgets_the_epochs_of_deleted_records() {
     let mut copy = Partition::new_replica(PartitionId::METADATA);
     for number in 0..4 {
         let (epoch, base_offset) = (LeaderEpoch(number + 1), copy.end());

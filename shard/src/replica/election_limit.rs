@@ -57,7 +57,7 @@ impl Replicas {
     }
 
     /// Resets the backoff of leaderless replicas when a peer becomes reachable, since they may have been waiting for it.
-    pub(super) fn wake_orphans(&mut self, now: Mono) {
+    pub(super) fn wake_leaderless_replicas(&mut self, now: Mono) {
         let is_orphan = |copy: &Copy| !matches!(copy.role, Role::Leader(_)) && copy.leader().is_none();
         let waiting = self.copies.iter_mut().filter(|(_, copy)| copy.canvassed > 0 && is_orphan(copy));
         let waiting = waiting.map(|(&id, copy)| {

@@ -375,7 +375,7 @@ mod tests {
     use crate::store::ProduceOutcome;
 
     #[test]
-    fn a_copy_shows_what_its_leader_says_to_be_committed_as_far_as_it_has_that() {
+    fn replica_exposes_the_leaders_committed_records_as_far_as_it_has_them() {
         let voters = Voters([1, 2, 3].map(copy_on).to_vec());
         let (mut store, replicas) = follower(Mono(1), &voters, 3);
         let shown = [2, 1].map(|epoch| {

@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_copy_keeps_up_while_it_has_what_was_there_a_while_ago() {
+    fn replica_is_in_sync_while_it_has_the_log_end_of_a_while_ago() {
         let at = |seconds| Mono(0) + Duration::from_secs(seconds);
         let mut pace = Pace::new(at(0));
         assert!(!pace.lags(at(5), Offset(0), Offset(9), LAGS_AT_MOST), "it has begun just now");
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_away_is_not_in_sync_before_it_has_what_came_meanwhile() {
+    fn returning_replica_is_not_in_sync_until_it_has_caught_up() {
         let mut now = Mono(0);
         let mut pace = Pace::new(now);
         let mut look = |matched, end| {

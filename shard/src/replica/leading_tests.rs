@@ -10,7 +10,7 @@ use crate::replica::replica_state::Copy;
 use crate::replica::testing::{ID, copy_on, follower, store};
 
 #[test]
-fn a_copy_on_a_slow_disk_is_read_for_no_faster_than_it_writes() {
+fn reads_for_a_replica_on_a_slow_disk_do_not_outpace_its_writes() {
     let at = |offset| Position { epoch: LeaderEpoch(1), offset: Offset(offset) };
     let mut follower = Follower::new(ReplicaId { node: NodeId(2), copy: 1 }, at(0), Mono(0));
     for piece in 1..=8 {
@@ -82,7 +82,7 @@ fn who_says_that_it_lacks_what_it_was_sent_gets_it_again_at_once_and_is_then_ask
 }
 
 #[test]
-fn a_copy_that_is_being_filled_is_known_to_lack_less_and_less() {
+fn known_lag_of_a_catching_up_replica_shrinks() {
     let other = copy_on(2);
     let (mut store, mut replicas) = follower(Mono(1), &Voters(vec![copy_on(1), other]), 9);
     // It leads since, and the other one has nothing any more.
@@ -104,7 +104,7 @@ fn a_copy_that_is_being_filled_is_known_to_lack_less_and_less() {
 }
 
 #[test]
-fn a_copy_that_an_epoch_leaves_out_hears_of_it_only_when_that_is_committed() {
+fn replica_removed_by_an_epoch_is_notified_only_after_that_is_committed() {
     let (now, [me, other]) = (Mono(1), [1, 2].map(copy_on));
     let (mut store, mut replicas) = follower(now, &Voters(vec![me, other]), 9);
     let (before, epoch) = (store.partition(ID).unwrap().shape().end_position(), LeaderEpoch(2));

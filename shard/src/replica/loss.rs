@@ -48,7 +48,7 @@ impl Replicas {
         for id in self.copies.keys().copied().collect::<Vec<PartitionId>>() {
             self.salvage(id, store);
         }
-        self.wake_orphans(now);
+        self.wake_leaderless_replicas(now);
     }
 
     /// Steps down if this leader has no majority without the lost voters. That would not happen automatically if their nodes return before

@@ -70,7 +70,7 @@ impl Replicas {
     }
 
     /// Returns the id of this shard's replica of a partition.
-    pub fn copy_here(&self, id: PartitionId) -> Option<ReplicaId> {
+    pub fn local_replica_id(&self, id: PartitionId) -> Option<ReplicaId> {
         self.copies.get(&id).map(|copy| copy.me)
     }
 

@@ -295,7 +295,7 @@ impl Replicas {
         } else {
             let heard = Heard { since: now, last: now, disk_full_at: None, given_up_at: None };
             self.heard.insert(peer, heard);
-            self.wake_orphans(now);
+            self.wake_leaderless_replicas(now);
             // Its replicas were sent nothing while it was considered lost.
             self.handle_connected(peer);
         }

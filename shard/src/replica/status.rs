@@ -25,7 +25,7 @@ const UNDER_WAY_WITHIN: Duration = LOOKED_AT_EVERY.saturating_mul(2);
 
 /// The status of one replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CopyStatus {
+pub struct ReplicaSyncStatus {
     /// Its node.
     pub node: NodeId,
     /// Whether it is in sync.
@@ -96,7 +96,7 @@ impl Said {
 
 impl Replicas {
     /// Returns the status of all replicas of a partition led here, including this one. Empty if it is not led here.
-    pub fn copies_of(&self, partition: &Partition) -> Vec<CopyStatus> {
+    pub fn copies_of(&self, partition: &Partition) -> Vec<ReplicaSyncStatus> {
         let id = partition.id();
         let Some(copy) = self.copies.get(&id) else { return Vec::new() };
         let Role::Leader(leading) = &copy.role else { return Vec::new() };
@@ -104,7 +104,12 @@ impl Replicas {
         let copies: BTreeSet<ReplicaId> = copy.others(voters).into_iter().chain([copy.me]).collect();
         let status = |other: ReplicaId| {
             if other == copy.me {
-                return CopyStatus { node: other.node, is_in_sync: true, lag: Some(0), lacks: Some(0) };
+                return ReplicaSyncStatus {
+                    node: other.node,
+                    is_in_sync: true,
+                    lag: Some(0),
+                    lacks: Some(0),
+                };
             }
             let behind = |offset: Offset| (partition.end().get() - offset.get()).max(0).cast_unsigned();
             let lag = leading.matched(other).map(behind);
@@ -113,7 +118,7 @@ impl Replicas {
             let lacks = lag.or(reached.map(behind));
             let is_in_sync = self.is_heard(other.node)
                 && leading.keeps_up(other, self.looked_at, partition.end(), LAGS_AT_MOST);
-            CopyStatus { node: other.node, is_in_sync, lag, lacks }
+            ReplicaSyncStatus { node: other.node, is_in_sync, lag, lacks }
         };
         copies.into_iter().map(status).collect()
     }
@@ -126,12 +131,13 @@ impl Replicas {
     /// Returns the number of partitions led here with a replica that may lack more than what is in flight, or is not a voter yet. Stopping
     /// another node could leave too few.
     pub fn under_replicated(&self, store: &Store) -> u64 {
-        self.short_of_copies(store).count() as u64
+        self.under_replicated_nodes(store).count() as u64
     }
 
     /// Returns the partition and node of each replica that makes a partition under-replicated.
     pub fn lagging<'a>(&'a self, store: &'a Store) -> impl Iterator<Item = (PartitionId, NodeId)> {
-        self.short_of_copies(store).flat_map(|(id, nodes)| nodes.into_iter().map(move |node| (id, node)))
+        self.under_replicated_nodes(store)
+            .flat_map(|(id, nodes)| nodes.into_iter().map(move |node| (id, node)))
     }
 
     /// Returns the nodes of the lagging replicas.
@@ -173,7 +179,7 @@ impl Replicas {
 
     /// Returns each under-replicated partition led here with the nodes whose replicas are lacking. The list is empty if the leader does not
     /// know yet.
-    fn short_of_copies(&self, store: &Store) -> impl Iterator<Item = (PartitionId, Vec<NodeId>)> {
+    fn under_replicated_nodes(&self, store: &Store) -> impl Iterator<Item = (PartitionId, Vec<NodeId>)> {
         let heard: BTreeSet<NodeId> = self.heard.keys().map(|peer| peer.node).collect();
         self.copies.iter().filter_map(move |(&id, copy)| {
             let partition = store.partition(id)?;

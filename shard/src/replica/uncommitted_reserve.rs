@@ -48,7 +48,7 @@ impl Replicas {
                 voter.node == self.node || self.is_heard(voter.node) && !silent.contains(&voter.node)
             });
             if responsive.count() * 2 > voters.len() {
-                store.note_answering(id);
+                store.note_replicas_responsive(id);
             }
         }
     }

@@ -178,8 +178,8 @@ impl Store {
         let appended = Appended { base_offset, log_start: here.partition.log_start(), duplicate: true };
         if next_offset <= here.partition.high_watermark() {
             // The original was not acknowledged either. The producer retries until enough replicas have the batch.
-            let lacks_copies = here.partition.is_replicated() && next_offset > here.answered;
-            if lacks_copies && until == Until::Committed {
+            let lacks_replicas = here.partition.is_replicated() && next_offset > here.answered;
+            if lacks_replicas && until == Until::Committed {
                 return ProduceOutcome::Refused(Reason::TimedOut);
             }
             return ProduceOutcome::Duplicate(appended);

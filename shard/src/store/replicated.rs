@@ -52,7 +52,7 @@ impl Store {
     }
 
     /// Removes the replica of a partition that has moved away, with its files. Waiting requests are redirected to the leader.
-    pub fn remove_copy<M>(&mut self, id: PartitionId, effects: &mut Effects<M>) {
+    pub fn remove_local_replica<M>(&mut self, id: PartitionId, effects: &mut Effects<M>) {
         self.step_down(id);
         self.remove(id, effects);
     }
@@ -318,7 +318,7 @@ impl Store {
     }
 
     /// Records that the partition's replicas are responsive, as far as can be known while it has no uncommitted batches.
-    pub fn note_answering(&mut self, id: PartitionId) {
+    pub fn note_replicas_responsive(&mut self, id: PartitionId) {
         if let Ok(slot) = self.slot(id) {
             resident(&mut self.residents, slot).uncommitted.note_answered(self.counters.batches);
         }

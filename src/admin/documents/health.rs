@@ -2,7 +2,7 @@
 
 use ringmain_client::TransactionDescription;
 use ringmain_metadata::health::{
-    catching_up_words, full_disk_words, leaderless_words, of_counter, under_replicated_words,
+    catching_up_words, full_disk_words, leaderless_words, of_counter, under_replicated_message,
 };
 use ringmain_wire::native::cluster::{ClusterDescription, NodeDescription};
 use ringmain_wire::native::hot::HotResponse;
@@ -170,7 +170,7 @@ fn problems_of(stats: &ShardStats, is_reported: bool, is_among_others: bool) -> 
         ),
         (
             count("partitions_under_replicated"),
-            under_replicated_words(count("partitions_under_replicated"), &behind),
+            under_replicated_message(count("partitions_under_replicated"), &behind),
         ),
         (
             count("partitions_catching_up"),

@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_are_not_taken_for_what_producers_send() {
+    fn replication_is_not_counted_as_producer_traffic() {
         let topics = BTreeMap::from([(ORDERS, topic(3, Some(60.0)))]);
         let node = watched(1000, &[(ORDERS, 0, 1000)]);
         for asked in [3, 2] {

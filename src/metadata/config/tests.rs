@@ -108,7 +108,7 @@ fn records_wait_for_a_sync_only_where_a_bound_is_set() {
 }
 
 #[test]
-fn several_copies_of_a_compacted_topic_are_synced_whatever_is_set() {
+fn replicated_compacted_topic_is_synced_regardless_of_settings() {
     let set = [("cleanup.policy", "compact"), ("flush.ms", "5")];
     let set = set.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
     let durability = |is_replicated| SettingsInForce::of(&set).durability(is_replicated);

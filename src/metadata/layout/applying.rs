@@ -114,7 +114,7 @@ impl Catalog {
             &LayoutChange::Recovered { node, at } => self.layout.recoveries.push(Recovery { node, at }),
         }
         self.layout.voters = spread::voters(&self.racked(), &voters);
-        self.count_copies(&affected);
+        self.update_replication_factors(&affected);
         self.lift_throttle();
         affected
     }
@@ -158,7 +158,7 @@ impl Catalog {
             .topics
             .get_mut(&id.topic)
             .filter(|topic| is_possible && id.index.get() < topic.partitions)?;
-        topic.wants_copies &= !has_chosen;
+        topic.wants_replicas &= !has_chosen;
         if topic.places.send(id.index, &nodes, self.layout.edition, |copy| current(&self.members, copy)) {
             self.layout.moving.insert(*id);
         } else {
@@ -190,7 +190,7 @@ impl Catalog {
     }
 
     /// Updates the replication factor of the topics of these partitions. As in Kafka, it is that of the first partition.
-    fn count_copies(&mut self, affected: &[PartitionId]) {
+    fn update_replication_factors(&mut self, affected: &[PartitionId]) {
         let topics: BTreeSet<TopicId> = affected.iter().map(|id| id.topic).collect();
         for id in topics {
             let Some(topic) = self.topics.get_mut(&id) else { continue };
@@ -198,8 +198,8 @@ impl Catalog {
             let (first, last) = (copies(0), copies(topic.partitions - 1));
             // Partitions get their replicas in order, so checking the last one usually suffices.
             let lacks = |count: usize| count < usize::from(REPLICATION_FACTOR_DEFAULT);
-            topic.wants_copies =
-                topic.wants_copies && (lacks(last) || (0..topic.partitions).map(copies).any(lacks));
+            topic.wants_replicas =
+                topic.wants_replicas && (lacks(last) || (0..topic.partitions).map(copies).any(lacks));
             topic.replication_factor = u16::try_from(first).unwrap_or(u16::MAX);
         }
     }

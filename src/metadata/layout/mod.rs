@@ -197,15 +197,15 @@ impl Catalog {
         if id == PartitionId::METADATA {
             return self.voters().collect();
         }
-        self.copies_on(self.target(id), id)
+        self.replicas_on(self.target(id), id)
     }
 
     /// Returns all current replicas of a partition, including those it is moving away from.
     pub fn present_copies(&self, id: PartitionId) -> Vec<ReplicaId> {
-        self.copies_on(self.copies(id), id)
+        self.replicas_on(self.copies(id), id)
     }
 
-    fn copies_on(&self, nodes: Vec<NodeId>, id: PartitionId) -> Vec<ReplicaId> {
+    fn replicas_on(&self, nodes: Vec<NodeId>, id: PartitionId) -> Vec<ReplicaId> {
         nodes.into_iter().filter_map(|node| self.disk_of(node)).map(|disk| self.copy_on(disk, id)).collect()
     }
 
@@ -215,7 +215,7 @@ impl Catalog {
             let learners = self.members().iter().copied().filter(|member| !self.votes(member.node));
             return Mandate::Learners(learners.collect());
         }
-        let settled = || self.copies_on(self.settled(id), id);
+        let settled = || self.replicas_on(self.settled(id), id);
         self.placed(id).map_or(Mandate::SameNodes, |placed| placed.mandate(settled))
     }
 

@@ -32,7 +32,7 @@ impl Counts {
 
 /// Returns whether a topic should get more replicas now.
 pub fn grows(catalog: &Catalog, topic: &Topic) -> bool {
-    topic.wants_copies && catalog.has_layout() && catalog.staying().count() >= REPLICAS_WANTED
+    topic.wants_replicas && catalog.has_layout() && catalog.staying().count() >= REPLICAS_WANTED
 }
 
 /// Returns the partitions that need a move, each with its intended number of replicas.

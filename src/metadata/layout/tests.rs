@@ -80,7 +80,7 @@ fn settle(catalog: &mut Catalog) {
 }
 
 #[test]
-fn a_copy_that_leaves_stays_until_the_move_is_over_and_is_another_one_when_it_comes_back() {
+fn departing_replica_stays_until_the_move_ends_and_returns_as_a_new_replica() {
     let mut catalog = cluster(4);
     let before = catalog.wanted_copies(FIRST);
     assert_eq!(send(&mut catalog, Some(&[4, 1, 2])), Ok(true));
@@ -132,7 +132,7 @@ fn a_move_that_cannot_be_is_refused_with_the_reason() {
 }
 
 #[test]
-fn topics_of_a_lone_node_get_three_copies_with_the_third_node_and_all_nodes_lead() {
+fn standalone_topics_get_three_replicas_with_the_third_node_and_all_nodes_lead() {
     let mut catalog = Catalog::default();
     create(&mut catalog, ORDERS, 9, 1);
     found(&mut catalog, 1);
@@ -141,7 +141,7 @@ fn topics_of_a_lone_node_get_three_copies_with_the_third_node_and_all_nodes_lead
     let moves =
         vec![Move { partition: PartitionId::new(ORDERS, PartitionIndex(8)), nodes: Some(nodes(&[2])) }];
     ask(&mut catalog, LayoutChange::Move { moves, throttle: None, is_planned: false }).unwrap();
-    assert!(catalog.by_id(ORDERS).unwrap().wants_copies, "another node is not another number of copies");
+    assert!(catalog.by_id(ORDERS).unwrap().wants_replicas, "another node is not another number of copies");
     let by_choice = TopicId([2; 16]);
     create(&mut catalog, by_choice, 1, 1);
     ask(&mut catalog, admission(30)).unwrap();
@@ -149,14 +149,14 @@ fn topics_of_a_lone_node_get_three_copies_with_the_third_node_and_all_nodes_lead
     assert_eq!((unplanned(&catalog).count(), catalog.voters().count()), (9, 3));
     settle(&mut catalog);
     let topic = catalog.by_id(ORDERS).unwrap();
-    assert_eq!((topic.replication_factor, topic.wants_copies), (3, false));
+    assert_eq!((topic.replication_factor, topic.wants_replicas), (3, false));
     let leads = |node| topic.partition_ids().filter(|&id| catalog.target(id)[0] == node).count();
     assert_eq!(nodes(&[1, 2, 3]).into_iter().map(leads).collect::<Vec<_>>(), [3, 3, 3]);
     assert_eq!(catalog.by_id(by_choice).unwrap().replication_factor, 1);
 }
 
 #[test]
-fn a_node_leaves_only_where_all_its_copies_have_somewhere_to_go_and_its_number_is_not_given_again() {
+fn node_leaves_only_if_all_its_replicas_can_move_and_its_id_is_not_reused() {
     let mut catalog = cluster(3);
     let refusal = leave(&mut catalog, 1).unwrap_err();
     assert!(refusal.contains("too few for the replicas of topic-1/0"), "{refusal}");
@@ -175,7 +175,7 @@ fn a_node_leaves_only_where_all_its_copies_have_somewhere_to_go_and_its_number_i
 }
 
 #[test]
-fn copies_of_a_node_that_leaves_wait_for_the_other_node_of_its_rack() {
+fn replicas_of_a_leaving_node_wait_for_the_other_node_of_its_rack() {
     let mut catalog = cluster(6);
     let site = |(node, rack): (u32, &str)| {
         (NodeId(node), Site { host: format!("host-{node}"), port: 1, rack: Some(rack.to_owned()) })

@@ -223,7 +223,7 @@ impl ShardHost {
             return;
         };
         cluster.past.is_set_back = true;
-        self.give_up_copies();
+        self.abandon_local_replicas();
         if self.state.identity.shard == ShardId(0)
             && let Some(problem) = self.set_back_problem()
         {

@@ -99,13 +99,13 @@ impl ShardHost {
             self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(answer.request, is_produce));
         let Some(RemoteRequest::Produce(ticket, _)) = found else { return };
         let ProducedOn {
-            error, message, lacks_copies, base_offset, log_start, duplicate, append_time, ..
+            error, message, lacks_replicas, base_offset, log_start, duplicate, append_time, ..
         } = answer;
         self.note_append_time(ticket, append_time);
         let result = match reasons::reason_of(error) {
             None => Ok(Appended { base_offset, log_start, duplicate }),
-            Some(reason) if lacks_copies => {
-                Err(PartError { message, ..reasons::of_too_few_copies(reason).into() })
+            Some(reason) if lacks_replicas => {
+                Err(PartError { message, ..reasons::of_too_few_replicas(reason).into() })
             }
             Some(reason) => Err(PartError { message, ..behind_is_not_leading(reason).into() }),
         };
@@ -332,7 +332,7 @@ impl ShardState {
                 request,
                 error: reasons::number_of(reason),
                 message,
-                lacks_copies: reasons::lacks_copies(reason),
+                lacks_replicas: reasons::lacks_replicas(reason),
                 ..ProducedOn::default()
             },
         };

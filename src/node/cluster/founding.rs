@@ -157,9 +157,9 @@ impl ShardHost {
         let founding =
             self.state.cluster.as_ref()?.founding.as_ref().filter(|_| self.state.is_outside_cluster())?;
         // A replicated log holds the cluster's data, even if that is not confirmed yet.
-        let is_copy =
+        let is_replica =
             self.state.store.partition(PartitionId::METADATA).is_some_and(|log| log.is_replicated());
-        if let Verdict::Never(problem) = founding.verdict(self.state.has_metadata() && !is_copy) {
+        if let Verdict::Never(problem) = founding.verdict(self.state.has_metadata() && !is_replica) {
             return Some(format!("no cluster is founded: {problem}"));
         }
         let unheard = founding.nodes.iter().filter(|node| founding.copy(**node).is_none());
@@ -220,11 +220,11 @@ impl ShardState {
     pub(super) fn tell_standing(&mut self, peer: Peer) {
         let has_data = self.has_metadata();
         // After a restart, the committed metadata may be unknown, but the existence of a cluster is known.
-        let is_copy = self.store.partition(PartitionId::METADATA).is_some_and(|log| log.is_replicated());
+        let is_replica = self.store.partition(PartitionId::METADATA).is_some_and(|log| log.is_replicated());
         let (Some(cluster), Some(links)) = (&self.cluster, &mut self.links) else { return };
         let Some(founding) = cluster.founding.as_ref().filter(|_| peer.shard == ShardId(0)) else { return };
         let standing = Standing {
-            cluster: self.catalog.cluster().or(is_copy.then_some([0; 16])),
+            cluster: self.catalog.cluster().or(is_replica.then_some([0; 16])),
             nodes: founding.nodes.iter().copied().collect(),
             copy: cluster.me.copy,
             has_data,
@@ -282,7 +282,7 @@ impl ShardState {
         let cluster = self.catalog.cluster().unwrap_or(self.identity.cluster_id);
         self.log_unasked(&Change::Members { cluster, founder: me.node, members: members.clone() });
         if self.cluster.as_ref().is_some_and(|cluster| cluster.is_changing) {
-            self.tell_of_lost_only_copies(&members);
+            self.log_lost_sole_replicas(&members);
         }
     }
 

@@ -32,7 +32,7 @@ impl ShardState {
         } else if is_stuck {
             "another node leads"
         } else {
-            return PartError::stored_on_too_few_copies();
+            return PartError::stored_on_too_few_replicas();
         };
         let full = self.full_disks();
         let message =

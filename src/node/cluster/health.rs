@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use ringmain_metadata::catalog::{Catalog, Topic};
-use ringmain_metadata::health::{leaderless_words, under_replicated_words};
+use ringmain_metadata::health::{leaderless_words, under_replicated_message};
 use ringmain_shard::replica::status::NodeBehind;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::ids::{NodeId, PartitionId, ShardId};
@@ -156,7 +156,7 @@ impl ShardHost {
             wrong.push((Condition::Leaderless, format!("shard {shard}: {}", leaderless_words(leaderless))));
         }
         if under_replicated > 0 {
-            let words = under_replicated_words(under_replicated, &self.state.nodes_behind());
+            let words = under_replicated_message(under_replicated, &self.state.nodes_behind());
             wrong.push((Condition::UnderReplicated, format!("shard {shard}: {words}")));
         }
         let Some(cluster) = &mut self.state.cluster else { return };

@@ -7,7 +7,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use ringmain_metadata::config::Cleanup;
-use ringmain_shard::replica::status::CopyStatus;
+use ringmain_shard::replica::status::ReplicaSyncStatus;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{Offset, PartitionId};
 use ringmain_wire::native::frame;
@@ -67,7 +67,7 @@ impl ShardState {
 }
 
 /// Returns the end offset of the replica that lags most, or zero while any replica's position is unknown.
-fn held_by_all(end: Offset, copies: &[CopyStatus]) -> Offset {
+fn held_by_all(end: Offset, copies: &[ReplicaSyncStatus]) -> Offset {
     let lags = copies.iter().map(|copy| copy.lag);
     let most = lags.collect::<Option<Vec<u64>>>().and_then(|lags| lags.into_iter().max());
     most.map_or(Offset::ZERO, |most| Offset((end.get() - most.cast_signed()).max(0)))
@@ -81,8 +81,9 @@ mod tests {
 
     #[test]
     fn one_copy_that_lacks_something_or_is_not_heard_of_holds_the_others_back() {
-        let copies = |lags: &[Option<u64>]| -> Vec<CopyStatus> {
-            let copy = |(node, &lag)| CopyStatus { node: NodeId(node), is_in_sync: true, lag, lacks: lag };
+        let copies = |lags: &[Option<u64>]| -> Vec<ReplicaSyncStatus> {
+            let copy =
+                |(node, &lag)| ReplicaSyncStatus { node: NodeId(node), is_in_sync: true, lag, lacks: lag };
             (1..).zip(lags).map(copy).collect()
         };
         assert_eq!(held_by_all(Offset(90), &copies(&[Some(0), Some(2), Some(40)])), Offset(50));

@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use ringmain_metadata::catalog::Topic;
-use ringmain_shard::replica::status::CopyStatus;
+use ringmain_shard::replica::status::ReplicaSyncStatus;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, ShardId, TopicId};
 use ringmain_wire::native::cluster::{NO_NODE, PartitionReplicas, ReplicaStatus, TopicReplicas};
 use ringmain_wire::native::frame;
@@ -22,7 +22,7 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl ShardHost {
     /// Queries all shards of other nodes for the replicas of a topic. Returns the number of responses to expect.
-    pub(crate) fn ask_replicas(&mut self, number: RequestNumber, topic: TopicId) -> usize {
+    pub(crate) fn query_remote_replicas(&mut self, number: RequestNumber, topic: TopicId) -> usize {
         let Some(links) = &self.state.links else { return 0 };
         let shards_of = |node| {
             // Only the first shard has the metadata.
@@ -41,7 +41,7 @@ impl ShardHost {
     }
 
     /// Completes a query of this shard with its result.
-    pub(super) fn handle_replicas_told(&mut self, request: u64, partitions: Vec<PartitionReplicas>) {
+    pub(super) fn complete_replicas_query(&mut self, request: u64, partitions: Vec<PartitionReplicas>) {
         let is_asked = |request: &RemoteRequest| matches!(request, RemoteRequest::Replicas(_));
         let pending =
             self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_asked));
@@ -53,7 +53,7 @@ impl ShardHost {
 
 impl ShardState {
     /// Returns the partitions of a topic that this shard leads, with their replicas.
-    pub(crate) fn replicas_here(&self, topic: TopicId) -> Vec<PartitionReplicas> {
+    pub(crate) fn led_partition_replicas(&self, topic: TopicId) -> Vec<PartitionReplicas> {
         if topic == TopicId::METADATA {
             return self.replicas_of(PartitionId::METADATA).into_iter().collect();
         }
@@ -65,12 +65,12 @@ impl ShardState {
     fn replicas_of(&self, id: PartitionId) -> Option<PartitionReplicas> {
         let partition = self.store.partition(id)?;
         let node = self.identity.node;
-        let mut copies = vec![CopyStatus { node, is_in_sync: true, lag: Some(0), lacks: Some(0) }];
+        let mut copies = vec![ReplicaSyncStatus { node, is_in_sync: true, lag: Some(0), lacks: Some(0) }];
         if partition.is_replicated() {
             let cluster = self.cluster.as_ref().filter(|cluster| cluster.replicas.leads(id))?;
             copies = cluster.replicas.copies_of(partition);
         }
-        let status = |copy: CopyStatus| ReplicaStatus {
+        let status = |copy: ReplicaSyncStatus| ReplicaStatus {
             node: copy.node,
             in_sync: copy.is_in_sync,
             lag: copy.lacks.map_or(-1, u64::cast_signed),
@@ -84,9 +84,9 @@ impl ShardState {
     }
 
     /// Handles another node's query.
-    pub(super) fn handle_replicas_asked(&mut self, from: Peer, frame: &PeerFrame<'_>) {
+    pub(super) fn handle_replicas_query(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(AskReplicas { request, topic }) = frame::decode(frame.body) else { return };
-        let body = Replicas { request, partitions: self.replicas_here(topic) };
+        let body = Replicas { request, partitions: self.led_partition_replicas(topic) };
         if let Some(links) = &mut self.links {
             // If the link is down, the other node has abandoned the request.
             let _ = links.send(from, encode(Kind::Replicas, &body, []));

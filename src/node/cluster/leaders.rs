@@ -159,7 +159,7 @@ impl ShardState {
     }
 
     /// Returns the number of in-sync replicas of a partition that this shard leads.
-    pub(crate) fn copies_in_sync(&self, now: Mono, id: PartitionId) -> usize {
+    pub(crate) fn in_sync_replica_count(&self, now: Mono, id: PartitionId) -> usize {
         self.cluster.as_ref().map_or(1, |cluster| cluster.replicas.in_sync(now, id, &self.store))
     }
 

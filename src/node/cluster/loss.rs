@@ -118,7 +118,7 @@ impl ShardHost {
         for shard in 1..self.state.identity.shards {
             self.peers.metadata_post.push(ShardId(shard), MetadataPost::Forgo);
         }
-        self.state.forgo_lost_copies();
+        self.state.abandon_lost_replicas();
     }
 
     /// On shard 0, once the metadata log has a leader: recovers the partitions that have lost their majorities.
@@ -225,13 +225,14 @@ impl ShardState {
     }
 
     /// Declares all known replicas lost except this node's own.
-    pub(crate) fn forgo_lost_copies(&mut self) {
+    pub(crate) fn abandon_lost_replicas(&mut self) {
         let Some(cluster) = &mut self.cluster else { return };
         let me = cluster.me;
         let voters = self.store.partitions().filter_map(Partition::voters).flat_map(|voters| &voters.0);
         let first = self.store.partitions().flat_map(|partition| self.catalog.first_voters(partition.id()).0);
         let known = voters.chain(self.catalog.members()).copied().chain(first);
-        let own = self.store.partitions().filter_map(|partition| cluster.replicas.copy_here(partition.id()));
+        let own =
+            self.store.partitions().filter_map(|partition| cluster.replicas.local_replica_id(partition.id()));
         let own: BTreeSet<ReplicaId> = own.chain([me]).collect();
         let lost = known.filter(|copy| !own.contains(copy)).collect();
         cluster.replicas.forgo(cluster.now, lost, &mut self.store);

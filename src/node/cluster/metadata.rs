@@ -35,7 +35,7 @@ pub(super) struct Decided {
 
 impl ShardHost {
     /// Initializes the replicas that this node had when it stopped.
-    pub(super) fn begin_copies(&mut self) {
+    pub(super) fn initialize_replicas(&mut self) {
         let is_first = self.state.identity.shard == ShardId(0);
         let log = self.state.store.partition(PartitionId::METADATA);
         if let Some(cluster) = self.state.cluster.as_mut().filter(|cluster| cluster.lease.starts_valid) {
@@ -93,7 +93,7 @@ impl ShardHost {
                 cluster.me,
                 self.state.catalog.first_voters(id),
             );
-            self.state.want_copies(id);
+            self.state.set_desired_replicas(id);
         }
         if is_new && is_here {
             // Otherwise a restart that finds an older log corrupt would assume that this partition lost all its data: the epoch in which a
@@ -192,14 +192,14 @@ impl ShardState {
     /// Updates each partition's desired replicas from the members: a member whose disk was replaced has a new replica.
     pub(crate) fn want_members(&mut self) {
         let here = self.store.partitions().filter(|partition| partition.is_replicated()).map(Partition::id);
-        here.collect::<Vec<_>>().into_iter().for_each(|id| self.want_copies(id));
+        here.collect::<Vec<_>>().into_iter().for_each(|id| self.set_desired_replicas(id));
         if let (Some(links), Some(id)) = (&mut self.links, self.catalog.cluster()) {
             links.set_cluster(id);
         }
     }
 
     /// Sets the desired replicas of one of this shard's partitions.
-    pub(super) fn want_copies(&mut self, id: PartitionId) {
+    pub(super) fn set_desired_replicas(&mut self, id: PartitionId) {
         if let Some(cluster) = &mut self.cluster {
             let (wanted, mandate) = (Voters(self.catalog.wanted_copies(id)), self.catalog.mandate(id));
             cluster.replicas.want_by(cluster.now, id, wanted, mandate, &self.store);

@@ -208,7 +208,7 @@ impl ShardHost {
             cluster.echoes.handle_answer(from);
         }
         match frame.kind {
-            Kind::Copies => self.handle_copies(now.mono, from, frame, effects),
+            Kind::Copies => self.handle_replication_frame(now.mono, from, frame, effects),
             Kind::Standing => self.state.handle_standing(from, frame),
             Kind::Produce => self.handle_produce_on(now, from, frame, effects),
             Kind::Produced => self.handle_produced_on(now.mono, frame, effects),
@@ -218,7 +218,7 @@ impl ShardHost {
             Kind::Found => self.handle_found_on(frame, effects),
             Kind::Read => self.handle_read_on(now, from, frame, effects),
             Kind::Records => self.handle_records_on(frame, effects),
-            Kind::AskReplicas => self.state.handle_replicas_asked(from, frame),
+            Kind::AskReplicas => self.state.handle_replicas_query(from, frame),
             Kind::Replicas => self.handle_replicas_report(frame),
             Kind::AskHeat => self.handle_heat_asked(from, frame),
             Kind::HeatTold => self.handle_heat_report(frame),
@@ -297,7 +297,7 @@ impl ShardHost {
     pub(crate) fn begin_in_cluster(&mut self, now: Mono) {
         if let Some(cluster) = self.state.cluster.as_mut().filter(|cluster| !cluster.has_begun) {
             (cluster.now, cluster.has_begun) = (now, true);
-            self.begin_copies();
+            self.initialize_replicas();
         }
     }
 
@@ -344,7 +344,7 @@ impl ShardHost {
 impl ShardState {
     /// Handles progress of the log: followers report it, and leaders check what a majority has. Returns false before the replicas are
     /// initialized.
-    pub(crate) fn look_at_copies(&mut self, now: Mono) -> bool {
+    pub(crate) fn poll_replica_progress(&mut self, now: Mono) -> bool {
         let Some(cluster) = &mut self.cluster else { return true };
         if cluster.has_begun {
             cluster.now = now;
@@ -354,18 +354,23 @@ impl ShardState {
     }
 
     /// Sends what remote replicas wait for, ahead of the rest of an iteration: batches, if any were submitted to the log, and responses.
-    pub(crate) fn hurry_copies(&mut self, now: Mono, has_batches: bool, effects: &mut Effects<Mail>) {
+    pub(crate) fn send_urgent_replica_messages(
+        &mut self,
+        now: Mono,
+        has_batches: bool,
+        effects: &mut Effects<Mail>,
+    ) {
         if let Some(cluster) = self.cluster.as_mut().filter(|_| has_batches) {
             cluster.replicas.feed_followers(now, &mut self.store, effects);
         }
-        self.send_copies();
+        self.send_replication_messages();
     }
 
     /// Runs the cluster work after batches were submitted to the log: sends them to followers while they are written locally.
-    pub(crate) fn feed_copies(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+    pub(crate) fn feed_replicas(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         let Some(cluster) = &mut self.cluster else { return };
         cluster.replicas.feed_followers(now, &mut self.store, effects);
-        self.send_copies();
+        self.send_replication_messages();
         self.beat(now);
     }
 

@@ -17,16 +17,16 @@ pub(super) fn number_of(reason: Reason) -> u16 {
 }
 
 /// Whether the flag for too few replicas is sent along with the code.
-pub(super) const fn lacks_copies(reason: Reason) -> bool {
-    matches!(reason, Reason::NeverEnoughCopies | Reason::TooFewCopies | Reason::StoredOnTooFewCopies)
+pub(super) const fn lacks_replicas(reason: Reason) -> bool {
+    matches!(reason, Reason::NeverEnoughCopies | Reason::TooFewReplicas | Reason::StoredOnTooFewReplicas)
 }
 
 /// Returns the reason for a code that was received with the flag for too few replicas.
-pub(super) const fn of_too_few_copies(reason: Reason) -> Reason {
+pub(super) const fn of_too_few_replicas(reason: Reason) -> Reason {
     match reason {
-        Reason::TimedOut => Reason::StoredOnTooFewCopies,
+        Reason::TimedOut => Reason::StoredOnTooFewReplicas,
         Reason::InvalidConfig => Reason::NeverEnoughCopies,
-        _ => Reason::TooFewCopies,
+        _ => Reason::TooFewReplicas,
     }
 }
 
@@ -82,9 +82,9 @@ mod tests {
         for (reason, _) in OWN {
             assert_eq!(reason_of(number_of(reason)), Some(reason));
         }
-        for reason in [Reason::NeverEnoughCopies, Reason::TooFewCopies, Reason::StoredOnTooFewCopies] {
-            let told = reason_of(number_of(reason)).filter(|_| lacks_copies(reason));
-            assert_eq!(told.map(of_too_few_copies), Some(reason));
+        for reason in [Reason::NeverEnoughCopies, Reason::TooFewReplicas, Reason::StoredOnTooFewReplicas] {
+            let told = reason_of(number_of(reason)).filter(|_| lacks_replicas(reason));
+            assert_eq!(told.map(of_too_few_replicas), Some(reason));
         }
         assert_eq!(reason_of(1_000), Some(Reason::Internal), "a newer node's");
     }

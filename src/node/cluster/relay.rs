@@ -96,12 +96,12 @@ impl ShardHost {
             return self.carry_back(request, relayed);
         }
         match relayed {
-            Relayed::Replicas(partitions) => self.handle_replicas_told(request, partitions),
+            Relayed::Replicas(partitions) => self.complete_replicas_query(request, partitions),
             Relayed::Group(frame) => self.handle_group_told(request, frame),
             Relayed::Heat(heat) => self.handle_heat_told(request, Some(heat)),
             Relayed::Unanswered => {
                 // Treat it as an empty response. The number matches only one of these kinds.
-                self.handle_replicas_told(request, Vec::new());
+                self.complete_replicas_query(request, Vec::new());
                 self.handle_group_told(request, Bytes::new());
                 self.handle_heat_told(request, None);
             }

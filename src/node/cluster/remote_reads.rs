@@ -240,8 +240,8 @@ impl ShardHost {
             return;
         };
         // A replica that requests no bytes only wants the high watermark.
-        let is_of_copy = bytes_max == 0 && self.state.catalog.has_copy(from.node, partition);
-        let isolation = if is_of_copy { Isolation::Uncommitted } else { Isolation::Committed };
+        let is_from_replica = bytes_max == 0 && self.state.catalog.has_copy(from.node, partition);
+        let isolation = if is_from_replica { Isolation::Uncommitted } else { Isolation::Committed };
         let part = FetchPart { partition, offset, bytes_max, leader_epoch, from_leader: false, isolation };
         let wait = Duration::from_millis(u64::from(wait_ms)).min(WAIT_MAX);
         let here = LocalFetch {

@@ -10,7 +10,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wal::state::{ReplicaId, Voters};
 use ringmain_wire::ids::{NodeId, PartitionId};
 use ringmain_wire::native::frame::{self, FRAME_BYTES_MAX_DEFAULT};
-use ringmain_wire::peer::{Copies, CopyEntry, CopyPart, CopyWord, LogPosition};
+use ringmain_wire::peer::{Copies, LogPosition, ReplicationEntry, ReplicationMessage, ReplicationPart};
 use tracing::warn;
 
 use crate::host::ShardHost;
@@ -32,7 +32,7 @@ const _: () =
 
 impl ShardHost {
     /// Handles a frame of replication messages from another node.
-    pub(super) fn handle_copies(
+    pub(super) fn handle_replication_frame(
         &mut self,
         now: Mono,
         from: Peer,
@@ -52,12 +52,12 @@ impl ShardHost {
             let Some(message) = message_of(from.node, part, &mut payload, frame) else {
                 return warn!("{from} sent fewer bytes of batches than its message announces");
             };
-            self.handle_copy(now, from, message, effects);
+            self.handle_replication_message(now, from, message, effects);
         }
     }
 
     /// Handles one message from a replica on another node.
-    pub(super) fn handle_copy(
+    pub(super) fn handle_replication_message(
         &mut self,
         now: Mono,
         from: Peer,
@@ -80,7 +80,7 @@ impl ShardHost {
 
 impl ShardState {
     /// Moves the local replicas' outgoing messages to the backlog of each peer.
-    fn sort_copies(&mut self) {
+    fn queue_replication_messages(&mut self) {
         while let Some((node, message)) =
             self.cluster.as_mut().and_then(|cluster| cluster.replicas.poll_message(&self.store))
         {
@@ -95,15 +95,15 @@ impl ShardState {
     /// Drops the queued restart messages for a peer that has reconnected, possibly as a new process. They were decided for the previous
     /// process, and the new one may have forgotten more votes.
     pub(super) fn take_restarts_back(&mut self, peer: Peer) {
-        self.sort_copies();
+        self.queue_replication_messages();
         if let Some(messages) = self.cluster.as_mut().and_then(|cluster| cluster.backlog.get_mut(&peer)) {
             messages.retain(|message| !matches!(message.body, Body::Restart(_)));
         }
     }
 
     /// Sends the local replicas' outgoing messages.
-    pub(super) fn send_copies(&mut self) {
-        self.sort_copies();
+    pub(super) fn send_replication_messages(&mut self) {
+        self.queue_replication_messages();
         let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };
         if cluster.backlog.is_empty() {
             return cluster.replicas.note_congested(BTreeSet::new());
@@ -131,7 +131,7 @@ impl ShardState {
 }
 
 /// Takes as many messages as fit into a frame of `room` bytes.
-fn take_frame(messages: &mut VecDeque<Message>, room: usize) -> (Vec<CopyPart>, Vec<Bytes>) {
+fn take_frame(messages: &mut VecDeque<Message>, room: usize) -> (Vec<ReplicationPart>, Vec<Bytes>) {
     let (mut parts, mut payload, mut bytes) = (Vec::new(), Vec::new(), 0);
     while let Some(message) = messages.front() {
         let more = payload_bytes(&message.body);
@@ -175,22 +175,22 @@ const fn neutral(position: LogPosition) -> Position {
     Position { epoch: position.epoch, offset: position.offset }
 }
 
-fn part_of(message: Message, payload: &mut Vec<Bytes>) -> CopyPart {
+fn part_of(message: Message, payload: &mut Vec<Bytes>) -> ReplicationPart {
     let Message { partition, epoch, from, body } = message;
     let mut entry_of = |entry| match entry {
-        Entry::EpochStart { epoch, voters: Voters(voters) } => CopyEntry::EpochStart {
+        Entry::EpochStart { epoch, voters: Voters(voters) } => ReplicationEntry::EpochStart {
             epoch,
             voters: voters.iter().map(|voter| (voter.node, voter.copy)).collect(),
         },
         Entry::Batch(batch) => {
             let length = length_of(&batch);
             payload.push(batch);
-            CopyEntry::Batch { length }
+            ReplicationEntry::Batch { length }
         }
     };
     let word = match body {
         Body::Append(Append { round, previous, entries, high_watermark, log_start, forgotten_upto }) => {
-            CopyWord::Append {
+            ReplicationMessage::Append {
                 round,
                 previous: wire(previous),
                 entries: entries.into_iter().map(&mut entry_of).collect(),
@@ -202,21 +202,23 @@ fn part_of(message: Message, payload: &mut Vec<Bytes>) -> CopyPart {
         Body::Restart(Restart { round, state, replaces }) => {
             let length = length_of(&state);
             payload.push(state);
-            CopyWord::Restart { round, length, replaces }
+            ReplicationMessage::Restart { round, length, replaces }
         }
         Body::Appended { round, answer: Answer::Durable(position) } => {
-            CopyWord::Durable { round, position: wire(position) }
+            ReplicationMessage::Durable { round, position: wire(position) }
         }
         Body::Appended { round, answer: Answer::Lacks(position) } => {
-            CopyWord::Lacks { round, position: wire(position) }
+            ReplicationMessage::Lacks { round, position: wire(position) }
         }
-        Body::Appended { round, answer: Answer::Outdated } => CopyWord::Outdated { round },
-        Body::Appended { round, answer: Answer::Damaged } => CopyWord::Damaged { round },
-        Body::AskVote { position, is_real } => CopyWord::AskVote { position: wire(position), is_real },
-        Body::Voted { granted, is_real } => CopyWord::Voted { granted, is_real },
-        Body::TimeoutNow => CopyWord::TimeoutNow,
+        Body::Appended { round, answer: Answer::Outdated } => ReplicationMessage::Outdated { round },
+        Body::Appended { round, answer: Answer::Damaged } => ReplicationMessage::Damaged { round },
+        Body::AskVote { position, is_real } => {
+            ReplicationMessage::AskVote { position: wire(position), is_real }
+        }
+        Body::Voted { granted, is_real } => ReplicationMessage::Voted { granted, is_real },
+        Body::TimeoutNow => ReplicationMessage::TimeoutNow,
     };
-    CopyPart { partition, epoch, copy: from.copy, word }
+    ReplicationPart { partition, epoch, copy: from.copy, word }
 }
 
 /// Takes the next `length` bytes of a frame's payload.
@@ -226,35 +228,49 @@ fn take(payload: &mut &[u8], length: u32, frame: &PeerFrame<'_>) -> Option<Bytes
     Some(frame.keep(bytes))
 }
 
-fn message_of(node: NodeId, part: CopyPart, payload: &mut &[u8], frame: &PeerFrame<'_>) -> Option<Message> {
-    let CopyPart { partition, epoch, copy, word } = part;
+fn message_of(
+    node: NodeId,
+    part: ReplicationPart,
+    payload: &mut &[u8],
+    frame: &PeerFrame<'_>,
+) -> Option<Message> {
+    let ReplicationPart { partition, epoch, copy, word } = part;
     let body = match word {
-        CopyWord::Append { round, previous, entries, high_watermark, log_start, forgotten_upto } => {
+        ReplicationMessage::Append {
+            round,
+            previous,
+            entries,
+            high_watermark,
+            log_start,
+            forgotten_upto,
+        } => {
             let entry = |entry| match entry {
-                CopyEntry::EpochStart { epoch, voters } => {
+                ReplicationEntry::EpochStart { epoch, voters } => {
                     let voters = voters.into_iter().map(|(node, copy)| ReplicaId { node, copy });
                     Some(Entry::EpochStart { epoch, voters: Voters(voters.collect()) })
                 }
-                CopyEntry::Batch { length } => take(payload, length, frame).map(Entry::Batch),
+                ReplicationEntry::Batch { length } => take(payload, length, frame).map(Entry::Batch),
             };
             let entries = entries.into_iter().map(entry).collect::<Option<_>>()?;
             let previous = neutral(previous);
             Body::Append(Append { round, previous, entries, high_watermark, log_start, forgotten_upto })
         }
-        CopyWord::Restart { round, length, replaces } => {
+        ReplicationMessage::Restart { round, length, replaces } => {
             Body::Restart(Restart { round, state: take(payload, length, frame)?, replaces })
         }
-        CopyWord::Durable { round, position } => {
+        ReplicationMessage::Durable { round, position } => {
             Body::Appended { round, answer: Answer::Durable(neutral(position)) }
         }
-        CopyWord::Lacks { round, position } => {
+        ReplicationMessage::Lacks { round, position } => {
             Body::Appended { round, answer: Answer::Lacks(neutral(position)) }
         }
-        CopyWord::Outdated { round } => Body::Appended { round, answer: Answer::Outdated },
-        CopyWord::Damaged { round } => Body::Appended { round, answer: Answer::Damaged },
-        CopyWord::AskVote { position, is_real } => Body::AskVote { position: neutral(position), is_real },
-        CopyWord::Voted { granted, is_real } => Body::Voted { granted, is_real },
-        CopyWord::TimeoutNow => Body::TimeoutNow,
+        ReplicationMessage::Outdated { round } => Body::Appended { round, answer: Answer::Outdated },
+        ReplicationMessage::Damaged { round } => Body::Appended { round, answer: Answer::Damaged },
+        ReplicationMessage::AskVote { position, is_real } => {
+            Body::AskVote { position: neutral(position), is_real }
+        }
+        ReplicationMessage::Voted { granted, is_real } => Body::Voted { granted, is_real },
+        ReplicationMessage::TimeoutNow => Body::TimeoutNow,
     };
     Some(Message { partition, epoch, from: ReplicaId { node, copy }, body })
 }
@@ -301,7 +317,7 @@ mod tests {
         let peer = Peer { node: NodeId(2), shard: ShardId(0) };
         let last = i32::try_from(UNHEARD_PARTS).unwrap() + 5;
         host.state.cluster.as_mut().unwrap().backlog.insert(peer, (0..=last).map(message).collect());
-        host.state.send_copies();
+        host.state.send_replication_messages();
         let left = &host.state.cluster.as_ref().unwrap().backlog[&peer];
         assert_eq!((left.len(), left.back()), (UNHEARD_PARTS, Some(&message(last))));
     }

@@ -41,13 +41,13 @@ impl ShardHost {
             for shard in 1..self.state.identity.shards {
                 self.peers.metadata_post.push(ShardId(shard), MetadataPost::GiveUp);
             }
-            self.give_up_copies();
+            self.abandon_local_replicas();
         }
         has_diverged
     }
 
     /// Stops serving this shard's replicas. Their data stays on the disk.
-    pub(crate) fn give_up_copies(&mut self) {
+    pub(crate) fn abandon_local_replicas(&mut self) {
         // Otherwise the leader changes that the replicas have learned of would be published after this.
         self.poll_leaders();
         let Some(cluster) = &mut self.state.cluster else { return };

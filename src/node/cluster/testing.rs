@@ -89,7 +89,7 @@ pub(super) fn tell(node: &mut TestNode, partition: PartitionId, epoch: i32, body
     let shard = node.shard(0).state.owner(partition);
     let peer = Peer { node: NodeId(2), shard };
     let now = node.now.mono;
-    node.shard_mut(usize::from(shard.get())).handle_copy(now, peer, message, &mut Vec::new());
+    node.shard_mut(usize::from(shard.get())).handle_replication_message(now, peer, message, &mut Vec::new());
     node.pass(HEARTBEAT_EVERY);
 }
 

@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn who_reads_at_the_end_of_a_copy_hears_of_a_record_as_soon_as_its_leader_says_that_it_is_committed() {
+    fn reader_at_the_end_of_a_replica_gets_a_record_once_the_leader_reports_it_committed() {
         let mut node = follower_of_a_record();
         let client = fetch(&mut node, 0, 1);
         assert!(node.take_sent(client).is_empty(), "its record may not be committed");
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_is_not_asked_again_for_what_the_copy_lacks_or_after_each_of_many_records() {
+    fn leader_is_not_queried_again_for_records_the_replica_lacks_or_for_each_record() {
         let mut node = follower_of_a_record();
         fetch(&mut node, 0, 1_000);
         let asked = questions(&mut node);

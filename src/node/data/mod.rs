@@ -59,29 +59,29 @@ impl PartError {
     }
 
     /// Nothing was stored: the topic requires `needed` in-sync replicas, and there are only `in_sync`.
-    pub(crate) fn too_few_copies(in_sync: usize, needed: u32) -> Self {
+    pub(crate) fn too_few_replicas(in_sync: usize, needed: u32) -> Self {
         let message = format!(
             "min.insync.replicas is {needed}, and {in_sync} of the partition's replicas are in sync; \
              `ringmain cluster health` says which nodes are missing"
         );
-        Self::because(Reason::TooFewCopies, message)
+        Self::because(Reason::TooFewReplicas, message)
     }
 
     /// Nothing was stored, nor will be until the topic is changed: it requires more replicas than it has, as `problem` describes.
-    pub(crate) const fn never_enough_copies(problem: String) -> Self {
+    pub(crate) const fn never_enough_replicas(problem: String) -> Self {
         Self::because(Reason::NeverEnoughCopies, problem)
     }
 
     /// Returns the reason to report for one of the broker's own records. Too few replicas after the append is an error for producers only.
     pub(crate) fn for_broker(self) -> Reason {
-        if self.reason == Reason::StoredOnTooFewCopies { Reason::TimedOut } else { self.reason }
+        if self.reason == Reason::StoredOnTooFewReplicas { Reason::TimedOut } else { self.reason }
     }
 
     /// The batch was stored, but on fewer replicas than the topic requires.
-    pub(crate) fn stored_on_too_few_copies() -> Self {
+    pub(crate) fn stored_on_too_few_replicas() -> Self {
         let message =
             "the record is stored, but on fewer replicas than min.insync.replicas requires".to_owned();
-        Self::because(Reason::StoredOnTooFewCopies, message)
+        Self::because(Reason::StoredOnTooFewReplicas, message)
     }
 }
 

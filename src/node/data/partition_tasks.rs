@@ -183,9 +183,9 @@ impl ShardHost {
         if self.state.catalog.topic_of(id).is_none() {
             return Err(self.state.why_unknown());
         }
-        let is_for_any_copy =
+        let is_for_any_replica =
             task == PartitionTask::TellProducers && self.state.catalog.has_copy(self.state.identity.node, id);
-        if !is_for_any_copy && self.state.led_elsewhere(id)?.is_some() {
+        if !is_for_any_replica && self.state.led_elsewhere(id)?.is_some() {
             return Err(Reason::NotLeader);
         }
         let partition = self.state.store.partition(id).ok_or(Reason::UnknownTopicOrPartition)?;

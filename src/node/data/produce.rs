@@ -418,10 +418,10 @@ impl ShardHost {
         }
         let needed = topic.min_insync_replicas();
         if acks == Acks::All && needed > 1 {
-            let in_sync = self.state.copies_in_sync(now.mono, partition);
+            let in_sync = self.state.in_sync_replica_count(now.mono, partition);
             if in_sync < needed as usize {
-                let never = topic.in_sync_problem().map(PartError::never_enough_copies);
-                let error = never.unwrap_or_else(|| PartError::too_few_copies(in_sync, needed));
+                let never = topic.in_sync_problem().map(PartError::never_enough_replicas);
+                let error = never.unwrap_or_else(|| PartError::too_few_replicas(in_sync, needed));
                 if let Some(error) = self.state.unless_stored(partition, &header, error) {
                     return refused(error);
                 }

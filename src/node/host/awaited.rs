@@ -12,14 +12,14 @@ impl ShardHost {
     /// nothing.
     pub(super) fn let_awaited_go(&mut self, now: Now, effects: &mut Effects<Mail>) {
         self.stages.handle_time(now.mono);
-        if !self.state.look_at_copies(now.mono) {
+        if !self.state.poll_replica_progress(now.mono) {
             return;
         }
         self.handle_completions(now.mono, effects);
         let before_writes = effects.len();
         self.state.store.let_groups_go(now, effects);
         let has_batches = effects.len() > before_writes;
-        self.state.hurry_copies(now.mono, has_batches, effects);
+        self.state.send_urgent_replica_messages(now.mono, has_batches, effects);
         self.state.send_ahead_of(before_writes, now.mono, effects);
         self.clients.poll_touched(now.mono, effects);
         // Requests handled from here on arrived after the iteration began.

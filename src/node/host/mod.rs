@@ -499,7 +499,7 @@ impl Host for ShardHost {
         let before_writes = effects.len();
         self.state.store.finish_turn(now, effects);
         // Reads for lagging replicas are issued after the log's own write.
-        self.state.feed_copies(now.mono, effects);
+        self.state.feed_replicas(now.mono, effects);
         self.state.send_ahead_of(before_writes, now.mono, effects);
         self.watch_cluster(now);
         self.clients.cut_off_slow_clients(now.mono, effects);

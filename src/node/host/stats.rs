@@ -93,8 +93,8 @@ impl ShardHost {
         }
         let number = self.requests.next_number();
         let elsewhere = match question {
-            Question::Replicas(topic) => self.ask_replicas(number, topic),
-            Question::Quorum => self.ask_replicas(number, TopicId::METADATA),
+            Question::Replicas(topic) => self.query_remote_replicas(number, topic),
+            Question::Quorum => self.query_remote_replicas(number, TopicId::METADATA),
             Question::Heat { this_node_only: false } => self.ask_heat(number),
             _ => 0,
         };
@@ -159,7 +159,7 @@ impl ShardHost {
             Question::Stages => {
                 ShardReport::Stages(self.stages.tell(self.state.identity.shard, self.state.store.stages()))
             }
-            Question::Replicas(topic) => ShardReport::Replicas(self.state.replicas_here(topic)),
+            Question::Replicas(topic) => ShardReport::Replicas(self.state.led_partition_replicas(topic)),
             Question::Cluster => ShardReport::Cluster(self.describe_cluster()),
             Question::Drivers => ShardReport::Drivers(self.state.describe_drivers()),
             Question::Quorum => ShardReport::Quorum(metadata_log(&self.state)),
@@ -341,5 +341,5 @@ fn metadata_log(state: &ShardState) -> MetadataLog {
     let log = state.store.partition(PartitionId::METADATA);
     let (end, high_watermark) =
         log.map_or((Offset::ZERO, Offset::ZERO), |log| (log.end(), log.high_watermark()));
-    MetadataLog { end, high_watermark, replicas: state.replicas_here(PartitionId::METADATA.topic) }
+    MetadataLog { end, high_watermark, replicas: state.led_partition_replicas(PartitionId::METADATA.topic) }
 }

@@ -218,7 +218,7 @@ fn a_stall_of_the_disk_leaves_no_steady_load_pushed_back_whose_neighbours_always
 }
 
 #[test]
-fn two_are_found_among_many_and_standing_queues_name_disk_and_copies() {
+fn two_hot_partitions_are_found_and_persistent_queues_blame_disk_or_replicas() {
     let mut shard = Shard::new();
     let offered = [&[5_000, 5_000][..], &[1; 60]].concat();
     shard.run(4, &offered);

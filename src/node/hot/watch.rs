@@ -93,7 +93,7 @@ struct Span {
     led: u64,
     /// The `led` work that found more than [`BACKLOG`] ahead of it; `behind_any` is all work that found more than [`BACKLOG_AT_EASE`].
     behind_disk: u64,
-    behind_copies: u64,
+    behind_replicas: u64,
     behind_any: u64,
     /// The number of batches, and of those counted in `behind_any`.
     batches: u64,
@@ -177,7 +177,7 @@ impl Watch {
             span.ahead.unwritten += ahead.unwritten;
             span.ahead.uncommitted += ahead.uncommitted;
             span.behind_disk += if disk { work } else { 0 };
-            span.behind_copies += if copies { work } else { 0 };
+            span.behind_replicas += if copies { work } else { 0 };
         }
         let is_behind = above(BACKLOG_AT_EASE) != (false, false);
         span.behind_any += if is_behind { work } else { 0 };
@@ -205,7 +205,7 @@ impl Watch {
             if span.ahead.uncommitted > 2 * span.ahead.unwritten { Limit::Copies } else { Limit::Disk };
         let limits = [
             (Limit::Disk, span.behind_disk * 2 > span.led),
-            (Limit::Copies, span.behind_copies * 2 > span.led),
+            (Limit::Copies, span.behind_replicas * 2 > span.led),
             (Limit::Processor, lacks_time),
             (waited_for, span.lacked_room),
         ];

@@ -41,8 +41,8 @@ pub(super) const fn code_of(reason: Reason) -> KafkaError {
         Reason::NotLeader | Reason::ShuttingDown => KafkaError::NotLeaderOrFollower,
         Reason::UnknownLeaderEpoch => KafkaError::UnknownLeaderEpoch,
         Reason::FencedLeaderEpoch => KafkaError::FencedLeaderEpoch,
-        Reason::TooFewCopies | Reason::NeverEnoughCopies => KafkaError::NotEnoughReplicas,
-        Reason::StoredOnTooFewCopies => KafkaError::NotEnoughReplicasAfterAppend,
+        Reason::TooFewReplicas | Reason::NeverEnoughCopies => KafkaError::NotEnoughReplicas,
+        Reason::StoredOnTooFewReplicas => KafkaError::NotEnoughReplicasAfterAppend,
         // Clients retry after a backoff.
         Reason::TimedOut | Reason::OverBudget => KafkaError::RequestTimedOut,
         Reason::DiskFull | Reason::StorageFailed => KafkaError::KafkaStorageError,

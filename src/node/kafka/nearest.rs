@@ -46,7 +46,7 @@ pub(super) fn choose_servers(
             return Server::Follower(part.offset);
         }
         let mut near =
-            state.copies_in_rack(part.partition, rack).filter(|_| state.rack_of(here) != Some(rack));
+            state.replicas_in_rack(part.partition, rack).filter(|_| state.rack_of(here) != Some(rack));
         let Some(other) = near.find(|&node| state.kafka_address(node, from.listener).is_some()) else {
             return Server::Leader;
         };

@@ -96,8 +96,8 @@ impl ShardHost {
                     self.peers.handle_over(from, Asking::Request);
                     self.handle_decided(request, decision, effects);
                 }
-                MetadataPost::Forgo => self.state.forgo_lost_copies(),
-                MetadataPost::GiveUp => self.give_up_copies(),
+                MetadataPost::Forgo => self.state.abandon_lost_replicas(),
+                MetadataPost::GiveUp => self.abandon_local_replicas(),
                 MetadataPost::SetBack => self.refuse_older_copy(),
                 MetadataPost::Inherit => self.state.inherit_partitions(),
                 MetadataPost::Current => self.state.note_current(),

@@ -409,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn who_only_validates_a_topic_is_told_how_many_replicas_it_would_get_by_default() {
+    fn validate_only_reports_the_default_replication_factor() {
         let members = [1, 2, 3, 4].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
         let members = Change::Members { cluster: [1; 16], founder: NodeId(1), members };
         let mut node = TestNode::new(1, |mut host| {

@@ -154,8 +154,8 @@ impl Membership {
         let (catalog, cluster, disk) = (&booted.catalog, setup.cluster.as_ref(), booted.superblock.disk_id);
         let metadata =
             booted.partitions.iter().flatten().find(|partition| partition.id() == PartitionId::METADATA);
-        let is_copy = metadata.is_some_and(|log| log.is_replicated());
-        if !is_copy
+        let is_replica = metadata.is_some_and(|log| log.is_replicated());
+        if !is_replica
             && metadata.is_some_and(|log| log.end() > Offset::ZERO)
             && cluster.is_some_and(|it| !it.join.is_empty())
         {
@@ -205,7 +205,7 @@ impl Membership {
                 "the data directory belongs to a cluster of the nodes {nodes}; {remedy}"
             )));
         }
-        let is_alone = addresses.is_empty() && !is_copy;
+        let is_alone = addresses.is_empty() && !is_replica;
         let claim = Claim::of(directory, booted).map_err(failed)?;
         if is_alone && let Claim::Recorded(claim) = &claim {
             return Err(refuse_claimed(directory, claim));

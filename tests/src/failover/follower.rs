@@ -70,7 +70,7 @@ fn lose(nodes: &mut Nodes, follower: usize, load: &Load, figures: &mut Figures) 
     figures.add("while it stands still, times that", times(&before, &stopped), "x", goal);
     load.begin_latencies();
     nodes.go_on(follower)?;
-    let taken = wait_until_even(nodes, load)?;
+    let taken = wait_until_replicas_in_sync(nodes, load)?;
     figures.add("while it catches up, times that", times(&before, &load.take_latencies()), "x", goal);
     figures.add("it has caught up after", taken.as_secs_f64(), "s", Goal::Told);
 
@@ -80,7 +80,7 @@ fn lose(nodes: &mut Nodes, follower: usize, load: &Load, figures: &mut Figures) 
     nodes.set_data(follower, empty);
     load.begin_latencies();
     nodes.start(follower)?;
-    let taken = wait_until_even(nodes, load)?;
+    let taken = wait_until_replicas_in_sync(nodes, load)?;
     figures.add(
         "while an empty disk is filled, times that",
         times(&before, &load.take_latencies()),
@@ -97,7 +97,7 @@ pub(super) fn times(before: &Latencies, during: &Latencies) -> f64 {
 }
 
 /// Waits until no copy lacks anything; gives how long that took.
-pub(super) fn wait_until_even(nodes: &Nodes, load: &Load) -> Result<Duration, FailoverError> {
+pub(super) fn wait_until_replicas_in_sync(nodes: &Nodes, load: &Load) -> Result<Duration, FailoverError> {
     let began = Stopwatch::start();
     let mut even_since = None;
     loop {

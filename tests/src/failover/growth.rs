@@ -8,7 +8,7 @@ use ringmain_client::blocking::Client;
 use ringmain_client::{CreateTopicRequest, ProduceRecord, ProducerConfig};
 use ringmain_wire::ids::PartitionIndex;
 
-use super::follower::{times, wait_until_even};
+use super::follower::{times, wait_until_replicas_in_sync};
 use super::load::Load;
 use super::nodes::Nodes;
 use super::report::{is_sound, judge};
@@ -141,7 +141,7 @@ impl Run<'_> {
 
     fn wait_for_rest(&self) -> Done {
         self.command(&["reassign", "--status", "--wait", DONE_WITHIN])?;
-        self.nodes.wait_until_even(WHOLE_WITHIN)
+        self.nodes.wait_until_replicas_in_sync(WHOLE_WITHIN)
     }
 
     fn places(&self) -> Result<Places, FailoverError> {
@@ -231,7 +231,7 @@ impl Run<'_> {
         self.nodes.end(2, WHOLE_WITHIN)?;
         self.nodes.set_data(2, self.nodes.place().join("replaced"));
         self.start_joining(2)?;
-        wait_until_even(self.nodes, self.load).map(drop)
+        wait_until_replicas_in_sync(self.nodes, self.load).map(drop)
     }
 
     fn five_and_back(&mut self) -> Done {

@@ -175,7 +175,7 @@ impl Load {
         for thread in core::mem::take(&mut self.threads) {
             thread.join().expect("clients do not panic")?;
         }
-        nodes.wait_until_even(READ_WITHIN)?;
+        nodes.wait_until_replicas_in_sync(READ_WITHIN)?;
         let partitions = self.shared.acknowledged.len() as u32;
         let mut history = self.shared.history();
         (0..partitions).for_each(|partition| history.judge_following(FOLLOWING, partition));
@@ -200,7 +200,7 @@ impl Load {
                 if *reader == WHOLE {
                     history.judge_whole(*reader, partition);
                 } else {
-                    history.judge_copy(*reader, partition);
+                    history.check_replica_contents(*reader, partition);
                 }
                 *reader += 1;
             }

@@ -165,7 +165,7 @@ fn start_on_older_copy(nodes: &mut Nodes) -> Result<(), FailoverError> {
     execute(Command::new("cp").arg("--archive").args([nodes.data(OTHER), older.as_path()]))?;
     nodes.start(OTHER)?;
     // All copies have what was written meanwhile.
-    nodes.wait_until_even(WHOLE_WITHIN)?;
+    nodes.wait_until_replicas_in_sync(WHOLE_WITHIN)?;
     park_timeout(CHANGED_FOR);
     nodes.kill(OTHER)?;
     nodes.set_data(OTHER, older);
@@ -177,7 +177,7 @@ fn start_on_older_copy(nodes: &mut Nodes) -> Result<(), FailoverError> {
     nodes.end(OTHER, STOPPED_WITHIN)?;
     execute(Command::new("sh").args(["-c", command]))?;
     nodes.start(OTHER)?;
-    nodes.wait_until_even(WHOLE_WITHIN)
+    nodes.wait_until_replicas_in_sync(WHOLE_WITHIN)
 }
 
 fn execute(command: &mut Command) -> io::Result<()> {

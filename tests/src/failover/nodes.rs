@@ -287,7 +287,7 @@ impl Nodes {
     }
 
     /// Waits until no node knows of a copy that lacks anything.
-    pub(crate) fn wait_until_even(&self, limit: Duration) -> Result<(), FailoverError> {
+    pub(crate) fn wait_until_replicas_in_sync(&self, limit: Duration) -> Result<(), FailoverError> {
         self.wait_until_right(OF_EVEN, limit)
     }
 

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use ringmain_client::Tls;
 
-use super::follower::wait_until_even;
+use super::follower::wait_until_replicas_in_sync;
 use super::load::Load;
 use super::nodes::Nodes;
 use super::report::{is_sound, judge};
@@ -76,7 +76,7 @@ fn turn(
         nodes.end(node, WHOLE_WITHIN)?;
         nodes.set_further(node, settings(certificates, node, is_required));
         nodes.start(node)?;
-        wait_until_even(nodes, &load)?;
+        wait_until_replicas_in_sync(nodes, &load)?;
     }
     let words = if is_required {
         "without an acknowledgement while nodes refuse plain connections"

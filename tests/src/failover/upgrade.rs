@@ -9,7 +9,7 @@ use ringmain_client::blocking::Client;
 use ringmain_client::{AlterTopicRequest, ClientConfig, ClientError, ConfigEntry, CreateTopicRequest};
 
 use super::commits::Commits;
-use super::follower::wait_until_even;
+use super::follower::wait_until_replicas_in_sync;
 use super::load::Load;
 use super::nodes::Nodes;
 use super::report::{is_sound, judge};
@@ -116,7 +116,7 @@ fn replace(
     if nodes.has_ended(node) {
         return Err(FailoverError::Ended(node));
     }
-    wait_until_even(nodes, load)?;
+    wait_until_replicas_in_sync(nodes, load)?;
     // Nodes of both builds have to read what the controller writes, whichever that is.
     let client = nodes.wait_until_whole(WHOLE_WITHIN)?;
     client.create_topic(CreateTopicRequest::new(topic, 1))?;

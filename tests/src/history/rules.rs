@@ -9,13 +9,13 @@ impl History {
     /// All faults are over, and `reader` was given the whole partition to its end. Adds to the findings what is missing and what is
     /// out of order.
     pub fn judge_whole(&mut self, reader: u32, partition: Partition) {
-        self.judge_copy(reader, partition);
+        self.check_replica_contents(reader, partition);
         self.judge_order(partition);
     }
 
     /// The same when `reader` was given another copy of a partition that is judged already: what is in another order there is another
     /// record at its offset.
-    pub fn judge_copy(&mut self, reader: u32, partition: Partition) {
+    pub fn check_replica_contents(&mut self, reader: u32, partition: Partition) {
         let end = self.next_of(reader, partition).unwrap_or_default();
         // Readers are given only what stays, whether its writer was told of it or not.
         let must_stay = |sent: &super::Sent| match sent.fate {
@@ -133,13 +133,13 @@ mod tests {
     }
 
     #[test]
-    fn every_copy_has_the_same() {
+    fn all_replicas_have_the_same_records() {
         let found_in_second = |read: &[(i64, u64)]| {
             let mut history = history(&[(0, 0), (1, 1)]);
             for (reader, copy) in [(1, [(0, 0), (1, 1)].as_slice()), (2, read)] {
                 history.handle_assigned(reader, 0, 0);
                 copy.iter().for_each(|&(at, value)| history.handle_read(reader, 0, at, Value(value)));
-                history.judge_copy(reader, 0);
+                history.check_replica_contents(reader, 0);
             }
             history.findings().iter().map(|finding| finding.anomaly).collect::<Vec<_>>()
         };

@@ -48,7 +48,9 @@ pub use self::identity::{Identify, Identity, Instance};
 pub use self::inquiry::{AskHeat, AskReplicas, Clock, HeatTold, Replicas, SyncReport};
 pub use self::lease::{AuthMode, LeaseGrant, LeaseRequest};
 pub use self::progress::DiskProgress;
-pub use self::replication::{Copies, CopyEntry, CopyPart, CopyWord, Held, LogPosition};
+pub use self::replication::{
+    Copies, Held, LogPosition, ReplicationEntry, ReplicationMessage, ReplicationPart,
+};
 pub use self::requests::{
     AskGroup, Decide, DecideAcls, DecideQuota, DecideUser, DecidedOn, FindOn, FoundOn, GroupAnswered,
     ListChange, Outcome, PaceTold, ProduceOn, ProducedOn, Question, ReadOn, RecordsOn, Sought,

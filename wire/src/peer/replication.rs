@@ -9,7 +9,7 @@ use crate::ids::{LeaderEpoch, NodeId, Offset, PartitionId};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Copies {
     /// The messages, in the order in which they were sent.
-    pub parts: Vec<CopyPart>,
+    pub parts: Vec<ReplicationPart>,
 }
 
 /// Body of [`Kind::Held`](super::Kind::Held): for partitions whose records are compacted.
@@ -21,7 +21,7 @@ pub struct Held {
 
 /// A message from one replica.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
-pub struct CopyPart {
+pub struct ReplicationPart {
     /// The partition.
     pub partition: PartitionId,
     /// The newest epoch that the replica knows or is a candidate for.
@@ -29,7 +29,7 @@ pub struct CopyPart {
     /// Distinguishes this replica from earlier replicas on the same node.
     pub copy: u64,
     /// The message.
-    pub word: CopyWord,
+    pub word: ReplicationMessage,
 }
 
 /// A position in a partition's log: the epoch of the preceding entry and the offset of the following one.
@@ -43,7 +43,7 @@ pub struct LogPosition {
 
 /// The types of replication messages.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
-pub enum CopyWord {
+pub enum ReplicationMessage {
     /// Entries of the leader's log.
     Append {
         /// Echoed in responses.
@@ -51,7 +51,7 @@ pub enum CopyWord {
         /// The position that the entries follow.
         previous: LogPosition,
         /// The entries.
-        entries: Vec<CopyEntry>,
+        entries: Vec<ReplicationEntry>,
         /// Records below this offset are committed.
         high_watermark: Offset,
         /// Records below this offset may be deleted.
@@ -112,7 +112,7 @@ pub enum CopyWord {
 
 /// An entry of a partition's log.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
-pub enum CopyEntry {
+pub enum ReplicationEntry {
     /// The start of an epoch.
     EpochStart {
         /// The epoch.

@@ -29,7 +29,7 @@ pub struct ProducedOn {
     /// Human-readable details of the error.
     pub message: Option<String>,
     /// Whether too few replicas are in sync or have the batch.
-    pub lacks_copies: bool,
+    pub lacks_replicas: bool,
     /// Offset of the batch's first record.
     pub base_offset: Offset,
     /// First offset that is still stored.

@@ -48,7 +48,7 @@ impl NatsTarget {
         let synced = url.take("synced")?.unwrap_or(false);
         let atomic = url.take("atomic")?.unwrap_or(synced);
         url.finish("synced=true, for a server with sync_interval: always, and atomic=true|false")?;
-        options.check_one_copy("NATS")?;
+        options.check_single_replica("NATS")?;
         if options.codec != Codec::None {
             let message = "NATS clients do not compress: choose the codec none".to_owned();
             return Err(TargetError::Unsupported { message });

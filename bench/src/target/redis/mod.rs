@@ -39,7 +39,7 @@ impl RedisTarget {
     /// Fails if the URL or scenario requires something that Redis lacks, or the server is unreachable.
     pub(super) fn open(url: &TargetUrl, options: ProduceOptions) -> Result<Self, TargetError> {
         url.finish("none")?;
-        options.check_one_copy("Redis")?;
+        options.check_single_replica("Redis")?;
         if options.codec != Codec::None {
             let message = "Redis streams know no compression: choose the codec none".to_owned();
             return Err(TargetError::Unsupported { message });

@@ -113,7 +113,7 @@ impl Ringmain {
     }
 
     /// Waits for enough in-sync replicas; a new leader rejects records until then.
-    fn wait_for_copies(&mut self, name: &str) -> Result<(), TargetError> {
+    fn wait_for_in_sync_replicas(&mut self, name: &str) -> Result<(), TargetError> {
         let began = Stopwatch::start();
         while !self.nodes[0].has_copies_in_sync(name)? {
             check_patience(began, name, "too few replicas are in sync")?;
@@ -179,7 +179,7 @@ impl Target for Ringmain {
         let owners = self.wait_for_owners(name, topic)?;
         self.sent_on += owners.sent_on;
         if self.replicas > 1 {
-            self.wait_for_copies(name)?;
+            self.wait_for_in_sync_replicas(name)?;
         }
         Ok(owners.addresses)
     }

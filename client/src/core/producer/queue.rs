@@ -47,7 +47,7 @@ pub(super) struct Batch {
     may_be_stored: bool,
     /// Whether an earlier attempt was rejected by a node that may have replicated it before losing leadership. If it did, the next leader
     /// has the batch and knows the producer.
-    may_be_copied: bool,
+    may_be_replicated: bool,
     /// All attempts, under any sequence; used to report progress if the batch fails.
     tries: Tries,
 }
@@ -172,7 +172,7 @@ impl Queue {
                 ordinal: 0,
                 in_flight: false,
                 may_be_stored: false,
-                may_be_copied: false,
+                may_be_replicated: false,
                 tries: Tries::default(),
             });
         }
@@ -315,7 +315,7 @@ impl Queue {
         let batch = &mut self.batches[place];
         batch.in_flight = false;
         batch.may_be_stored |= matches!(error.code(), ErrorCode::TimedOut | ErrorCode::StorageFailed);
-        batch.may_be_copied |= error.code() == ErrorCode::NotLeader;
+        batch.may_be_replicated |= error.code() == ErrorCode::NotLeader;
         self.draining = true;
         // Batches that were in flight together fail together, so only the first one increases the backoff.
         if !core::mem::replace(&mut self.is_refused, true) {
@@ -364,7 +364,7 @@ impl Queue {
         self.identity = None;
         self.sequence_next = ProducerSequence(0);
         for batch in &mut self.batches {
-            (batch.sequence, batch.may_be_stored, batch.may_be_copied) = (None, false, false);
+            (batch.sequence, batch.may_be_stored, batch.may_be_replicated) = (None, false, false);
         }
         self.handle_gap(serial);
         true
@@ -393,7 +393,7 @@ impl Queue {
         let failed = self.batches.remove(place).expect("found above");
         let broke_sequence = failed.sequence.is_some();
         // A batch rejected now may have been accepted earlier, along with those after it.
-        let fate = if failed.may_be_stored || failed.may_be_copied { Fate::Unknown } else { fate };
+        let fate = if failed.may_be_stored || failed.may_be_replicated { Fate::Unknown } else { fate };
         let mut taken = vec![failed];
         if broke_sequence {
             // Later batches would leave a sequence gap, so this partition continues under a new identity.
@@ -404,7 +404,7 @@ impl Queue {
                 // The gap proves that no later batch was stored, so they get new sequences when resent.
                 Fate::NotStored => {
                     for batch in self.batches.iter_mut().skip(place) {
-                        (batch.sequence, batch.may_be_stored, batch.may_be_copied) = (None, false, false);
+                        (batch.sequence, batch.may_be_stored, batch.may_be_replicated) = (None, false, false);
                     }
                 }
                 Fate::Unknown => {

@@ -174,7 +174,7 @@ fn a_log_that_is_full_of_what_nobody_commits_takes_metadata_and_shrinks_once_tha
     assert_eq!(node.store.append_copy(PartitionId::METADATA, &header, &change), Ok(()));
     go_to_rest(&mut node);
     assert_eq!(node.store.durable_upto(), node.store.logged_upto());
-    node.store.remove_copy(WAITS, &mut Effects::<()>::new());
+    node.store.remove_local_replica(WAITS, &mut Effects::<()>::new());
     go_on(&mut node);
     assert!(node.store.log_bytes() <= node.store.log_bytes_max(), "{}", node.store.log_bytes());
 }

@@ -162,7 +162,7 @@ impl ShardHost {
 
     pub(super) fn end_as_dismissed(&mut self, effects: &mut Effects<Mail>) {
         self.state.growth.is_dismissed = true;
-        self.give_up_copies();
+        self.abandon_local_replicas();
         self.state.links.iter_mut().for_each(|links| links.close(effects));
     }
 }

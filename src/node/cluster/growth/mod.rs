@@ -127,7 +127,7 @@ impl ShardHost {
         if counts {
             self.state.growth.counted_at = now.mono;
             self.state.share_throttle();
-            self.look_for_lagging();
+            self.update_lagging_replicas();
         }
         self.state.growth.relocation.try_again();
         self.tell_moves(counts);
@@ -155,7 +155,7 @@ impl ShardHost {
             self.state.forget_node(*node);
         }
         self.state.follow_members(effects);
-        self.state.want_copies(PartitionId::METADATA);
+        self.state.set_desired_replicas(PartitionId::METADATA);
         self.state.share_throttle();
         self.state.tell_of_layout(change);
     }

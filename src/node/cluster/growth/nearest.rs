@@ -20,7 +20,7 @@ impl Lagging {
 }
 
 impl ShardHost {
-    pub(super) fn look_for_lagging(&mut self) {
+    pub(super) fn update_lagging_replicas(&mut self) {
         let has_racks = self.state.catalog.layout().sites().any(|(_, site)| site.rack.is_some());
         let Some(cluster) = self.state.cluster.as_ref().filter(|_| has_racks) else { return };
         let (here, lagging): (_, BTreeSet<_>) =
@@ -34,7 +34,7 @@ impl ShardHost {
 
 impl ShardState {
     /// Returns the nodes in `rack` with an in-sync replica of a partition that this node leads; none while the partition is moving.
-    pub(crate) fn copies_in_rack<'a>(
+    pub(crate) fn replicas_in_rack<'a>(
         &'a self,
         id: PartitionId,
         rack: &'a str,

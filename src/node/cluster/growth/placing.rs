@@ -22,8 +22,12 @@ pub(crate) fn log_unavailable_nodes(host: &mut ShardHost, change: &Change) {
     };
     // If every node gets a replica, there is no choice, and the preferred leaders stay evenly spread.
     let has_choice = replicas < host.state.catalog.staying().count();
-    let unavailable: Vec<NodeId> =
-        host.state.catalog.staying().filter(|&node| has_choice && !host.state.takes_copies(node)).collect();
+    let unavailable: Vec<NodeId> = host
+        .state
+        .catalog
+        .staying()
+        .filter(|&node| has_choice && !host.state.can_host_replicas(node))
+        .collect();
     if unavailable == host.state.catalog.unavailable_nodes() {
         return;
     }

@@ -101,7 +101,7 @@ impl ShardState {
 
     /// On the controller, before the metadata records these disks: logs the partitions whose only replica was on a replaced disk. Their
     /// loss needs no confirmation.
-    pub(in crate::cluster) fn tell_of_lost_only_copies(&self, members: &[ReplicaId]) {
+    pub(in crate::cluster) fn log_lost_sole_replicas(&self, members: &[ReplicaId]) {
         let is_replaced = |member: &&ReplicaId| {
             self.catalog.members().iter().any(|known| known.node == member.node && known != *member)
         };

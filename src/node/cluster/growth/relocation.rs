@@ -72,9 +72,9 @@ impl ShardHost {
             && let Some(id) = self.state.growth.relocation.due.pop_first()
         {
             left.spend(PARTITION_STEPS);
-            if self.state.may_relocate(id) && self.state.has_to_go(id) {
+            if self.state.may_relocate(id) && self.state.is_obsolete_replica(id) {
                 self.state.cluster.iter_mut().for_each(|cluster| cluster.replicas.remove(id));
-                self.state.store.remove_copy(id, effects);
+                self.state.store.remove_local_replica(id, effects);
                 self.state.damaged.remove(&id);
             }
             self.take_up_moved(id);
@@ -111,14 +111,15 @@ impl ShardHost {
         if self.state.catalog.placed(id).is_none() || !self.life.is_serving() {
             return;
         }
-        if !self.state.may_relocate(id) || self.state.has_to_go(id) {
+        if !self.state.may_relocate(id) || self.state.is_obsolete_replica(id) {
             self.state.growth.relocation.later.insert(id);
             return;
         }
-        let Some((me, cluster)) = self.state.copy_wanted_here(id).zip(self.state.cluster.as_mut()) else {
+        let Some((me, cluster)) = self.state.desired_local_replica(id).zip(self.state.cluster.as_mut())
+        else {
             return;
         };
-        if cluster.replicas.copy_here(id).is_none() {
+        if cluster.replicas.local_replica_id(id).is_none() {
             if self.state.store.partition(id).is_some() {
                 self.state.store.replicate(id);
             } else if self.state.store.create_arriving(id) {
@@ -130,7 +131,7 @@ impl ShardHost {
             cluster.replicas.add(cluster.now, &self.state.store, id, me, self.state.catalog.first_voters(id));
             self.state.set_limits_of(id.topic, &[id]);
         }
-        self.state.want_copies(id);
+        self.state.set_desired_replicas(id);
     }
 }
 
@@ -141,18 +142,18 @@ impl ShardState {
     }
 
     /// Returns the ID of a partition's replica on this node, if the node is to have one.
-    fn copy_wanted_here(&self, id: PartitionId) -> Option<ReplicaId> {
+    fn desired_local_replica(&self, id: PartitionId) -> Option<ReplicaId> {
         let disk = self.cluster.as_ref()?.me;
         self.catalog.has_copy(disk.node, id).then(|| self.catalog.copy_on(disk, id))
     }
 
     /// Whether the store has data of a partition that is not the desired replica.
-    fn has_to_go(&self, id: PartitionId) -> bool {
+    fn is_obsolete_replica(&self, id: PartitionId) -> bool {
         let (Some(cluster), Some(partition)) = (&self.cluster, self.store.partition(id)) else {
             return false;
         };
-        let Some(wanted) = self.copy_wanted_here(id) else { return true };
-        match cluster.replicas.copy_here(id) {
+        let Some(wanted) = self.desired_local_replica(id) else { return true };
+        match cluster.replicas.local_replica_id(id) {
             Some(here) => here != wanted,
             // A new disk has replayed the period in which its node had the only replica.
             None => !partition.is_replicated() && self.catalog.first_voters(id).0 != [wanted],

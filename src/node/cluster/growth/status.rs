@@ -101,7 +101,7 @@ impl ShardState {
         });
         let stalled = !planned.is_empty() && layout.moving().is_empty();
         let away: Vec<NodeId> =
-            self.catalog.staying().filter(|&node| stalled && !self.takes_copies(node)).collect();
+            self.catalog.staying().filter(|&node| stalled && !self.can_host_replicas(node)).collect();
         let stalled = (!away.is_empty()).then(|| {
             let waiting = counted(planned.len(), "partition");
             format!(
@@ -125,7 +125,8 @@ impl ShardState {
         let coming: Vec<NodeId> =
             wanted.filter(|node| voters.0.iter().all(|voter| voter.node != *node)).collect();
         let vote = agreeing(coming.len(), "votes", "vote");
-        let away: Vec<NodeId> = coming.iter().copied().filter(|&node| !self.takes_copies(node)).collect();
+        let away: Vec<NodeId> =
+            coming.iter().copied().filter(|&node| !self.can_host_replicas(node)).collect();
         if !away.is_empty() {
             return Some(format!(
                 "the metadata waits for {} to vote on it, which cannot be reached or has a full disk: repair or decommission that",

@@ -127,7 +127,7 @@ impl ShardState {
         let has_taken_over = || {
             self.has_founded()
                 && self.catalog.members().len() >= usize::from(REPLICATION_FACTOR_DEFAULT)
-                && self.catalog.topics().any(|topic| topic.wants_copies)
+                && self.catalog.topics().any(|topic| topic.wants_replicas)
         };
         let is_wanted = self.catalog.has_layout()
             || (has_racks() || has_taken_over()) && self.metadata_level() >= Level::LAYOUT;
@@ -162,7 +162,7 @@ impl ShardState {
     }
 
     /// Whether a member is connected and responsive, has disk space for replicas, and runs on the disk that the metadata names.
-    pub(super) fn takes_copies(&self, node: NodeId) -> bool {
+    pub(super) fn can_host_replicas(&self, node: NodeId) -> bool {
         let Some(cluster) = &self.cluster else { return false };
         if node == self.identity.node {
             return !self.store.lacks_disk_room();
@@ -176,7 +176,8 @@ impl ShardState {
 
     fn next_moves(&self, plans: bool) -> Option<LayoutChange> {
         let capacity = CONCURRENT_MOVES_MAX.saturating_sub(self.catalog.layout().moving().len());
-        let moves = plans.then(|| planning::plan(&self.catalog, |node| self.takes_copies(node), capacity))?;
+        let moves =
+            plans.then(|| planning::plan(&self.catalog, |node| self.can_host_replicas(node), capacity))?;
         (!moves.is_empty()).then_some(LayoutChange::Move { moves, throttle: None, is_planned: true })
     }
 

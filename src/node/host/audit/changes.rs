@@ -59,7 +59,7 @@ impl Outcome {
                 Reason::TimedOut
                 | Reason::NotLeader
                 | Reason::ShuttingDown
-                | Reason::StoredOnTooFewCopies
+                | Reason::StoredOnTooFewReplicas
                 | Reason::StorageFailed
                 | Reason::Internal,
             ) => Self::Unknown,

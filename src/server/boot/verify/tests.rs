@@ -372,7 +372,7 @@ fn the_epochs_of_a_cluster_do_not_make_lost_partitions_look_new() {
 }
 
 #[test]
-fn a_copy_that_has_never_voted_knows_of_no_epoch() {
+fn replica_that_has_never_voted_knows_no_epoch() {
     let mut memory = sample_of_cluster(2);
     let booted = boot(&mut memory, BootOptions { shards: 2, ..OPTIONS }, &mut |_| ()).unwrap();
     let copies = booted.partitions.iter().flatten().filter(|copy| copy.id() != PartitionId::METADATA);

@@ -5,7 +5,7 @@ use ringmain_wal::commit::PartitionChange;
 use super::*;
 
 #[test]
-fn a_copy_of_a_topic_that_is_not_confirmed_yet_keeps_its_records() {
+fn replica_of_an_unconfirmed_topic_keeps_its_records() {
     let mut memory = sample_of_cluster(2);
     memory.write(&log_path(), 0, &[0; 16 * BLOCK_BYTES]).unwrap();
     let create = Change::CreateTopic {

@@ -5,8 +5,8 @@ use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, PartitionInde
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::{
-    Copies, CopyEntry, CopyPart, CopyWord, Decide, DecidedOn, FindOn, FoundOn, LogPosition, Outcome,
-    ProduceOn, ProducedOn, Question, ReadOn, RecordsOn, Sought, Standing,
+    Copies, Decide, DecidedOn, FindOn, FoundOn, LogPosition, Outcome, ProduceOn, ProducedOn, Question,
+    ReadOn, RecordsOn, ReplicationEntry, ReplicationMessage, ReplicationPart, Sought, Standing,
 };
 
 use super::bodies::Sample;
@@ -17,13 +17,13 @@ impl Sample for Copies {
     fn sample() -> Self {
         let position = LogPosition { epoch: LeaderEpoch(4), offset: Offset(1_000) };
         let voters = (1..=3).map(|node| (NodeId(node), u64::from(node) << 40)).collect();
-        let append = CopyWord::Append {
+        let append = ReplicationMessage::Append {
             round: 2,
             previous: position,
             entries: vec![
-                CopyEntry::EpochStart { epoch: LeaderEpoch(5), voters },
-                CopyEntry::Batch { length: 300 },
-                CopyEntry::EpochStart { epoch: LeaderEpoch(7), voters: Vec::new() },
+                ReplicationEntry::EpochStart { epoch: LeaderEpoch(5), voters },
+                ReplicationEntry::Batch { length: 300 },
+                ReplicationEntry::EpochStart { epoch: LeaderEpoch(7), voters: Vec::new() },
             ],
             high_watermark: Offset(990),
             log_start: Offset(10),
@@ -31,13 +31,13 @@ impl Sample for Copies {
         };
         let words = [
             append,
-            CopyWord::Durable { round: 3, position },
-            CopyWord::Lacks { round: 3, position },
-            CopyWord::Outdated { round: 3 },
-            CopyWord::AskVote { position, is_real: true },
-            CopyWord::Voted { granted: true, is_real: false },
+            ReplicationMessage::Durable { round: 3, position },
+            ReplicationMessage::Lacks { round: 3, position },
+            ReplicationMessage::Outdated { round: 3 },
+            ReplicationMessage::AskVote { position, is_real: true },
+            ReplicationMessage::Voted { granted: true, is_real: false },
         ];
-        let part = |word| CopyPart { partition: PARTITION, epoch: LeaderEpoch(7), copy: 9, word };
+        let part = |word| ReplicationPart { partition: PARTITION, epoch: LeaderEpoch(7), copy: 9, word };
         Self { parts: words.map(part).to_vec() }
     }
 

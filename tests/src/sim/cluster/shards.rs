@@ -35,7 +35,7 @@ pub(super) fn make(
     let admitted_by = admitted_by.map(|(node, host, port)| PeerAddress { node, host, port });
     let peers: Vec<PeerAddress> = flags.peers.iter().cloned().chain(admitted_by).collect();
     let has_peers = peers.iter().any(|peer| peer.node != node);
-    let is_copy =
+    let is_replica =
         partitions.iter().flatten().any(|log| log.id() == PartitionId::METADATA && log.is_replicated());
     let cluster = admission.map(|admission| admission.cluster);
     let mut former_logs = Some(former_logs);
@@ -93,7 +93,7 @@ pub(super) fn make(
             host.linked(links).with_new_directory(flags.stops_if_claimed).with_former_ends(history.clone());
         let host = host.with_site(flags.host.clone(), None).with_loss_accepted(flags.accepts_loss);
         let host = host.with_auth(plan.auth_of(node), &[seed as u8 ^ shard as u8; 32]);
-        let host = if !has_peers && !is_copy { host.alone_for_now() } else { host };
+        let host = if !has_peers && !is_replica { host.alone_for_now() } else { host };
         made.push(Shard::new(TlsHost::new(host, encryption::of(node, plan.encrypts)), shards));
     }
     made

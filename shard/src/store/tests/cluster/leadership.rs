@@ -352,7 +352,7 @@ fn who_sends_a_batch_again_is_answered_when_it_is_on_as_many_copies_as_it_wants(
         cluster.turn(node);
         outcome
     };
-    let lacks_copies = ProduceOutcome::Refused(Reason::TimedOut);
+    let lacks_replicas = ProduceOutcome::Refused(Reason::TimedOut);
     let is_answered =
         |outcome| matches!(outcome, ProduceOutcome::Duplicate(Appended { duplicate: true, .. }));
     (0..NODES).for_each(|node| want_in_sync(&mut cluster, node, 3));
@@ -364,7 +364,7 @@ fn who_sends_a_batch_again_is_answered_when_it_is_on_as_many_copies_as_it_wants(
         Offset(1),
         "a majority has it"
     );
-    assert_eq!(send(&mut cluster, 0), lacks_copies);
+    assert_eq!(send(&mut cluster, 0), lacks_replicas);
     want_in_sync(&mut cluster, 0, 2);
     assert!(is_answered(send(&mut cluster, 0)), "no more are wanted now");
     // The next leader has heard that it is committed, and does not know on how many copies.
@@ -373,7 +373,7 @@ fn who_sends_a_batch_again_is_answered_when_it_is_on_as_many_copies_as_it_wants(
     cluster.leave(0);
     cluster.settle();
     assert!(cluster.members[1].replicas.leads(ID));
-    assert_eq!(send(&mut cluster, 1), lacks_copies);
+    assert_eq!(send(&mut cluster, 1), lacks_replicas);
     cluster.heal();
     assert!(is_answered(send(&mut cluster, 1)));
 }
