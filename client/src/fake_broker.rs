@@ -53,7 +53,7 @@ pub(crate) struct FakeBroker {
     /// Acts as the first release, rejecting all later APIs.
     pub(crate) is_first_release: bool,
     /// The number of `Leaders` requests received.
-    pub(crate) leaders_told: u32,
+    pub(crate) leaders_requests: u32,
     /// The API and replication factor of each topic creation.
     pub(crate) created: Vec<(Api, u16)>,
     /// Hosts of the simulated nodes, indexed by ID; empty for a single node. All nodes have all records.
@@ -124,7 +124,7 @@ impl FakeBroker {
             has_no_coordinators: false,
             owner_shift: 0,
             is_first_release: false,
-            leaders_told: 0,
+            leaders_requests: 0,
             created: Vec::new(),
             nodes: Vec::new(),
             leader: 0,
@@ -294,7 +294,7 @@ impl FakeBroker {
             Api::Leaders => {
                 let request: MetadataRequest = frame::decode(&body).unwrap();
                 let names = request.topics.unwrap();
-                self.leaders_told += 1;
+                self.leaders_requests += 1;
                 let topics: Vec<_> = names.iter().map(|name| self.metadata(name)).collect();
                 let node = self.connections[&connection].node;
                 let leaders = topics.iter().map(|topic| self.leaders(node, topic)).collect();

@@ -27,16 +27,16 @@ pub(super) struct Logins {
     /// Holds the authentication mode, which follows the cluster's.
     voucher: Voucher,
     /// Whether TLS clients must present a certificate that names a user, or log in.
-    asks_certificates: bool,
+    requests_certificates: bool,
     passwords: Passwords,
     /// The sessions of console users.
     pub(super) sessions: Sessions,
 }
 
 impl Logins {
-    pub(super) fn new(asks_certificates: bool, voucher: Voucher) -> Self {
+    pub(super) fn new(requests_certificates: bool, voucher: Voucher) -> Self {
         let sessions = Sessions::new(&voucher);
-        Self { asks_certificates, sessions, passwords: Passwords::new(voucher.clone()), voucher }
+        Self { requests_certificates, sessions, passwords: Passwords::new(voucher.clone()), voucher }
     }
 
     /// Returns whether authentication is enabled.
@@ -120,8 +120,8 @@ async fn identify(app: &App, sender: &Sender, method: &Method, headers: &HeaderM
     if sender.user.is_some() {
         return Ok(Who { user: sender.user.clone(), ..anonymous });
     }
-    let is_asked = app.logins.asks_certificates && sender.is_encrypted;
-    if app.logins.voucher.demand() == Demand::Required || is_asked {
+    let is_requested = app.logins.requests_certificates && sender.is_encrypted;
+    if app.logins.voucher.demand() == Demand::Required || is_requested {
         let detail = "this broker serves nobody who has not logged in: send a name and a password";
         return Err(refusal(detail));
     }

@@ -41,7 +41,7 @@ fn a_change_is_answered_only_when_every_shard_has_it_and_the_next_waits() {
 }
 
 #[test]
-fn where_the_log_has_no_room_for_long_all_are_answered_and_the_change_in_hand_is_made_later() {
+fn when_the_log_stays_full_all_requests_get_a_response_and_the_pending_change_applies_later() {
     let mut catalog = Catalog::default();
     let mut controller = Controller::new(1);
     let behind = Origin { shard: ShardId(0), request: 8 };

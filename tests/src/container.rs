@@ -28,8 +28,8 @@ pub(crate) fn refuse_calls(calls: &[i64], errno: u32) -> io::Result<()> {
     apply_filter(&program).map_err(io::Error::other)
 }
 
-/// Configures a test program to [enter](enter_if_told) a simulated container.
-pub(crate) fn tell_to_enter(program: &mut Command) {
+/// Configures a test program to [enter](enter_if_requested) a simulated container.
+pub(crate) fn request_container(program: &mut Command) {
     program.env(VARIABLE, "1");
 }
 
@@ -37,6 +37,6 @@ pub(crate) fn tell_to_enter(program: &mut Command) {
 ///
 /// # Errors
 /// As [`enter`].
-pub fn enter_if_told() -> io::Result<()> {
+pub fn enter_if_requested() -> io::Result<()> {
     if std::env::var_os(VARIABLE).is_some() { enter() } else { Ok(()) }
 }

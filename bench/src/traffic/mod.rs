@@ -44,7 +44,7 @@ pub(crate) struct Traffic {
     /// Streams whose records are lingering, ordered by deadline.
     lingering: VecDeque<Lingering>,
     closed: bool,
-    unanswered_max: u32,
+    outstanding_requests_max: u32,
     batch_records: usize,
     linger: u64,
 }
@@ -142,7 +142,7 @@ impl Traffic {
             gathered: 0,
             lingering: VecDeque::new(),
             closed: load.pace == Pace::ClosedLoop,
-            unanswered_max: load.unanswered_per_producer,
+            outstanding_requests_max: load.unanswered_per_producer,
             batch_records: load.batch_records as usize,
             linger: nanoseconds(load.linger),
         }
@@ -221,7 +221,7 @@ impl Traffic {
         now: u64,
         time: TimestampMs,
     ) -> Option<Request<'_>> {
-        if self.producers[producer].unanswered >= self.unanswered_max {
+        if self.producers[producer].unanswered >= self.outstanding_requests_max {
             return None;
         }
         while self.closed && self.producers[producer].ready.is_empty() {

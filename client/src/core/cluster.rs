@@ -48,7 +48,7 @@ pub(crate) struct Cluster {
     shards: BTreeMap<ShardId, Endpoint>,
     cluster_id: [u8; 16],
     /// Whether to request leaders. Not done if the node does not support that request, or if `keeps_to_one_node` is set.
-    asks_leaders: bool,
+    requests_leaders: bool,
     keeps_to_one_node: bool,
     /// Partitions whose leader denied its leadership, with the time until which it is avoided.
     avoided: BTreeMap<PartitionId, Duration>,
@@ -98,7 +98,7 @@ impl Cluster {
             home: NodeId::default(),
             shards: BTreeMap::new(),
             cluster_id: [0; 16],
-            asks_leaders: true,
+            requests_leaders: true,
             keeps_to_one_node: false,
             avoided: BTreeMap::new(),
             roundabout: BTreeSet::new(),
@@ -127,8 +127,8 @@ impl Cluster {
     }
 
     /// Returns whether metadata requests should include partition leaders.
-    pub(crate) const fn asks_leaders(&self) -> bool {
-        self.asks_leaders && !self.keeps_to_one_node
+    pub(crate) const fn requests_leaders(&self) -> bool {
+        self.requests_leaders && !self.keeps_to_one_node
     }
 
     /// Returns the topic with that name, if it is known to exist.
@@ -273,7 +273,7 @@ impl Cluster {
 
     /// If no other node is known, refreshes one topic, because the response lists all nodes.
     pub(crate) fn look_for_others(&mut self) {
-        let is_alone = self.asks_leaders() && !self.addresses.has_others();
+        let is_alone = self.requests_leaders() && !self.addresses.has_others();
         if let Some(entry) = self.topics.values_mut().find(|entry| is_alone && entry.topic.is_some()) {
             (entry.stale, self.has_stale) = (true, true);
         }
@@ -281,7 +281,7 @@ impl Cluster {
 
     /// Stops requesting leaders, because the home node does not know or report them.
     pub(crate) const fn handle_no_leaders(&mut self) {
-        self.asks_leaders = false;
+        self.requests_leaders = false;
     }
 
     /// Restricts the client to its home node and forgets the others.
@@ -315,7 +315,7 @@ impl Cluster {
 
     /// Handles a handshake with the broker at `endpoint`. It may have restarted with different shards, so every topic is refreshed.
     pub(crate) fn handle_greeting(&mut self, endpoint: &Endpoint, hello: &HelloResponse) {
-        (self.home, self.asks_leaders) = (hello.node, true);
+        (self.home, self.requests_leaders) = (hello.node, true);
         self.addresses.handle_greeting(endpoint, hello.node);
         self.shards = hello
             .shards

@@ -207,7 +207,7 @@ impl Inquiries {
     pub(super) fn handle_answer(&mut self, now: Duration, id: RequestId, body: Outcome, jitter: &mut Jitter) {
         let Some(pending) = self.pending.get_mut(&id) else { return };
         if let Err(error) = &body {
-            pending.tries.handle_refusal_of_question(error);
+            pending.tries.handle_request_error(error);
         }
         if body.as_ref().is_err_and(|error| error.fault() == Fault::Retriable) {
             pending.sent = false;

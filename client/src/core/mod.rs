@@ -408,7 +408,7 @@ impl ClientCore {
     }
 
     /// Requests from a shard the start and end offsets of up to [`ENDS_PARTITIONS_MAX`] of its partitions.
-    pub(crate) fn ask_ends(
+    pub(crate) fn request_ends(
         &mut self,
         now: Duration,
         shard: ShardId,

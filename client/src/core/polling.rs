@@ -27,7 +27,7 @@ impl ClientCore {
         self.events.pop_front().or_else(|| self.requests.poll_answer().map(answered))
     }
 
-    /// Returns the next response to [`ClientCore::ask_ends`].
+    /// Returns the next response to [`ClientCore::request_ends`].
     pub(crate) fn poll_ends(&mut self) -> Option<(RequestId, Result<Ends, ClientError>)> {
         self.ends.poll_answer()
     }

@@ -234,7 +234,7 @@ impl Requests {
         jitter: &mut Jitter,
     ) -> Result<Option<String>, ClientError> {
         if let (Some(pending), Err(error)) = (self.pending.get_mut(&id), &body) {
-            pending.tries.handle_refusal_of_question(error);
+            pending.tries.handle_request_error(error);
         }
         if body.as_ref().is_err_and(|error| error.code() == ErrorCode::UnsupportedVersion)
             && self.ask_as_before(id)

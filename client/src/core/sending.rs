@@ -133,7 +133,7 @@ impl ClientCore {
         let deadline = now.saturating_add(self.config.request_timeout);
         if let Some((_, wire)) = self.links.ready(Lane::Control) {
             let body = MetadataRequest { topics: Some(topics) };
-            let tells_leaders = self.cluster.asks_leaders();
+            let tells_leaders = self.cluster.requests_leaders();
             let api = if tells_leaders { Api::Leaders } else { Api::Metadata };
             wire.send(api, &body, Vec::new(), deadline, Purpose::Metadata { tells_leaders });
             self.metadata.in_flight = true;

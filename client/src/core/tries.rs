@@ -24,7 +24,7 @@ impl Tries {
     }
 
     /// Handles a rejected request. A timeout is the only rejection after which the request may still have been executed.
-    pub(super) fn handle_refusal_of_question(&mut self, error: &ClientError) {
+    pub(super) fn handle_request_error(&mut self, error: &ClientError) {
         if error.code() != ErrorCode::TimedOut {
             self.handle_refused();
         }

@@ -35,7 +35,7 @@ impl Client {
         request: CreateTopicRequest,
     ) -> Result<TopicDescription, ClientError> {
         let timeout = self.shared().request_timeout;
-        topic_of(self.ask_by(|core, now| core.create_topic(now, request, timeout)).await?)
+        topic_of(self.request_with(|core, now| core.create_topic(now, request, timeout)).await?)
     }
 
     /// Lists all topics by name. With `internal`, includes the broker's internal topics.
@@ -159,7 +159,7 @@ impl Client {
                         return Err(ClientError::Closed);
                     }
                     let timeout = self.shared().request_timeout;
-                    let id = state.core.ask_ends(now, shard, partitions.to_vec(), timeout);
+                    let id = state.core.request_ends(now, shard, partitions.to_vec(), timeout);
                     state.ends.insert(id, sender);
                     Ok(id)
                 })?;

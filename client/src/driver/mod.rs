@@ -184,10 +184,10 @@ impl Client {
     /// # Errors
     /// Returns the broker's error, or [`ClientError::TimedOut`]. Dropping the future does not undo a request that was sent.
     pub async fn ask(&self, request: Request, timeout: Duration) -> Result<Answer, ClientError> {
-        self.ask_by(|core, now| core.ask(now, request, timeout)).await
+        self.request_with(|core, now| core.ask(now, request, timeout)).await
     }
 
-    async fn ask_by(
+    async fn request_with(
         &self,
         ask: impl FnOnce(&mut ClientCore, Duration) -> RequestId,
     ) -> Result<Answer, ClientError> {

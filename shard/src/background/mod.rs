@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_thread_that_dies_is_heard_of_and_the_next_request_starts_another_one() {
+    fn thread_death_is_noticed_and_the_next_request_starts_a_new_thread() {
         let doorbell = Doorbell::create().expect("descriptors are left");
         let data_directory = PathBuf::from("/nowhere");
         let name = "upkeep-dies".to_owned();

@@ -20,7 +20,7 @@ impl Replicas {
 
     /// Returns whether there is still no capacity. Reporting the missing entries would then only make the leader resend them.
     pub(super) fn waits_for_room(&self, id: PartitionId, store: &mut Store) -> bool {
-        self.without_room.get(&id).is_some_and(|&bytes| !store.makes_room_for_copy(id, bytes))
+        self.without_room.get(&id).is_some_and(|&bytes| !store.request_capacity_as_follower(id, bytes))
     }
 
     /// Applies the leader's offsets while waiting for capacity, because they may free some: only committed data is flushed, and old records
@@ -141,7 +141,7 @@ mod tests {
     #[test]
     fn a_new_leader_finds_out_what_a_copy_without_room_has() {
         let mut copy = without_room();
-        let vote = Body::AskVote { position: at(20), is_real: true };
+        let vote = Body::RequestVote { position: at(20), is_real: true };
         assert_eq!(hear(&mut copy, (3, 2), vote), None, "it is not durable");
         assert_eq!(copy.1.epoch(ID), Some(LeaderEpoch(2)), "it has voted");
         let lacks = Body::Appended { round: 0, answer: Answer::Lacks(at(9)) };

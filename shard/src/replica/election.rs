@@ -61,7 +61,7 @@ impl Replicas {
         }
         let position = if can_lead { end } else { Position::default() };
         for voter in voters.0.iter().filter(|voter| voter.node != me.node) {
-            let body = Body::AskVote { position, is_real: false };
+            let body = Body::RequestVote { position, is_real: false };
             self.outbox.send(voter.node, Message { partition: id, epoch, from: me, body });
         }
     }
@@ -155,7 +155,7 @@ impl Replicas {
     /// probes what is missing here. Otherwise it does so only after a delay.
     pub fn ask_again(&mut self, id: PartitionId, leader: NodeId) {
         let Some(copy) = self.copies.get(&id) else { return };
-        let body = Body::AskVote { position: Position::default(), is_real: false };
+        let body = Body::RequestVote { position: Position::default(), is_real: false };
         let message = Message { partition: id, epoch: next(copy.epoch), from: copy.me, body };
         self.outbox.send(leader, message);
     }
@@ -296,7 +296,7 @@ impl Replicas {
         let message = |body| Message { partition: id, epoch, from: me, body };
         self.outbox.tell_own_after(sequence, message(Body::Voted { granted: true, is_real: true }));
         for voter in voters.0.iter().filter(|voter| **voter != me) {
-            let body = Body::AskVote { position, is_real: true };
+            let body = Body::RequestVote { position, is_real: true };
             self.outbox.send_after(sequence, voter.node, message(body));
         }
     }

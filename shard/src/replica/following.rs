@@ -179,13 +179,13 @@ impl Replicas {
 
     /// Reports the durable position to the leader if it has advanced. After an append it is reported regardless, unless part of the append
     /// is still being written.
-    pub(super) fn acknowledge(&mut self, id: PartitionId, is_asked: bool, store: &Store) {
+    pub(super) fn acknowledge(&mut self, id: PartitionId, is_requested: bool, store: &Store) {
         let Some(partition) = store.partition(id) else { return };
         let Some(copy) = self.copies.get_mut(&id) else { return };
         let Role::Follower(following) = &mut copy.role else { return };
         let Some(leader) = following.leader else { return };
         let durable = partition.durable().min(following.proven);
-        if durable > following.told || is_asked && durable == following.proven {
+        if durable > following.told || is_requested && durable == following.proven {
             following.told = durable;
             let body = Body::Appended { round: following.round, answer: Answer::Durable(durable) };
             let message = Message { partition: id, epoch: copy.epoch, from: copy.me, body };

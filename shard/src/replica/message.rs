@@ -34,7 +34,7 @@ pub enum Body {
         answer: Answer,
     },
     /// A vote request.
-    AskVote {
+    RequestVote {
         /// The end of the candidate's log.
         position: Position,
         /// `false` for a pre-vote.

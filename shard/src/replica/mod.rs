@@ -349,7 +349,7 @@ impl Replicas {
                 self.note_follows(now, (id, epoch, from), round, store);
                 self.note_attendance((id, epoch, from), round, answer);
             }
-            Body::AskVote { position, is_real } => {
+            Body::RequestVote { position, is_real } => {
                 self.note_ahead(id, from, position, store);
                 self.handle_asked(now, peer, (id, epoch, from), position, is_real, store);
             }

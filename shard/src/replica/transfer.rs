@@ -170,11 +170,11 @@ impl Replicas {
             return;
         }
         let Some(succession) = self.successions.get_mut(&id) else { return };
-        let was_asked = succession.copies.back() == Some(&by);
+        let was_requested = succession.copies.back() == Some(&by);
         succession.copies.retain(|copy| *copy != by);
         if succession.copies.is_empty() {
             self.successions.remove(&id);
-        } else if was_asked {
+        } else if was_requested {
             self.tell_successor(now, id);
         }
     }

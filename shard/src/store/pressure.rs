@@ -129,7 +129,7 @@ impl Store {
     }
 
     /// Like `has_room_for_copy`, for a batch that is waiting. Speeds up flushing if it has to free space.
-    pub fn makes_room_for_copy(&mut self, id: PartitionId, bytes: usize) -> bool {
+    pub fn request_capacity_as_follower(&mut self, id: PartitionId, bytes: usize) -> bool {
         let has_capacity = self.has_room_for_copy(id, bytes);
         if !has_capacity && !self.lacks_next_file() {
             self.hurry_for(id == PartitionId::METADATA, bytes);

@@ -82,7 +82,7 @@ impl Store {
         let doubted: Vec<(PartitionId, Offset)> = leading(&self.residents)
             .filter_map(|here| Some((here.partition.id(), kept_in_doubt(here, began, time)?)))
             .collect();
-        doubted.into_iter().for_each(|segment| self.want_newest_time(segment));
+        doubted.into_iter().for_each(|segment| self.request_newest_time(segment));
         for (id, start) in starts {
             // This fails only while the log is closing. The next run checks again.
             let _ = self.move_log_start(id, start, None);

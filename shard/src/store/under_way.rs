@@ -121,7 +121,7 @@ impl Store {
 
     /// Times out the requests that have waited too long for disk space. Call this every iteration. Their batches still become durable once
     /// there is space. Metadata changes keep waiting, because nothing can be decided until their outcome is known.
-    pub fn answer_held_up(&mut self, now: Mono) {
+    pub fn time_out_stalled_requests(&mut self, now: Mono) {
         let is_held_up = self.is_log_held_up();
         self.under_way.held_up_since = self.under_way.held_up_since.or(Some(now)).filter(|_| is_held_up);
         if self.is_log_held_up_for_long(now) {

@@ -186,21 +186,21 @@ impl Store {
     }
 
     /// Schedules a scan of a segment's records to find their newest timestamp.
-    pub(super) fn want_newest_time(&mut self, (id, base): SegmentName) {
+    pub(super) fn request_newest_time(&mut self, (id, base): SegmentName) {
         // A corrupt segment cannot establish its newest timestamp.
         if !self.unserved.contains(&(id, base)) && !self.upkeep.corrupt.contains(&(id, base)) {
             self.upkeep.want(id, base);
         }
     }
 
-    /// Calls `want_newest_time` for each segment of a partition whose newest timestamp is unknown although its records may have one.
-    pub fn want_newest_times(&mut self, id: PartitionId) {
+    /// Calls `request_newest_time` for each segment of a partition whose newest timestamp is unknown although its records may have one.
+    pub fn request_newest_times(&mut self, id: PartitionId) {
         let Some(partition) = self.partition(id) else { return };
         let is_open =
             |segment: &SegmentAge<'_>| segment.is_doubted && segment.extent.max_timestamp.get() <= 0;
         let open: Vec<Offset> =
             partition.segments().ages().filter(is_open).map(|segment| segment.extent.base).collect();
-        open.into_iter().for_each(|base| self.want_newest_time((id, base)));
+        open.into_iter().for_each(|base| self.request_newest_time((id, base)));
     }
 
     /// Returns whether inspections are blocked because the last attempt lacked an executor, descriptors or memory. A full disk is reported

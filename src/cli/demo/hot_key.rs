@@ -54,11 +54,11 @@ pub(super) fn run(arguments: &HotKeyArguments, format: Format) -> Result<(), Fai
     let sale = FlashSale { url, directory, rate: (*rate).into(), seconds: duration.as_secs_f64() };
     // Query on a separate thread, so that the orders keep flowing.
     let query_thread = std::cell::Cell::new(None::<JoinHandle<_>>);
-    let mut is_asked = false;
+    let mut is_requested = false;
     let mut during = |step, pulse: &Pulse| {
         if step == Step::OneKeyUnlimited
             && pulse.elapsed >= ASKED_AFTER
-            && !core::mem::replace(&mut is_asked, true)
+            && !core::mem::replace(&mut is_requested, true)
         {
             let reach = BrokerArguments::own(address.clone());
             let ask = move || {

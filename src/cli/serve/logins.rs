@@ -81,7 +81,7 @@ fn check_loopback(values: &Values) -> Result<(), Failure> {
 pub(super) fn user_rules(values: &Values) -> Result<UserRules, Failure> {
     const NAME: &str = "listen.tls_user_rules";
     let rules = values.get(NAME, UserRules::parse)?;
-    if is_asked(values, NAME) {
+    if is_requested(values, NAME) {
         check_demand(values, NAME)?;
         if values.text("listen.tls_client_ca").is_none() {
             let message = format!("{}: clients show no certificates", values.spoken(NAME));
@@ -105,7 +105,7 @@ pub(super) fn lifetime(values: &Values) -> Result<Option<Duration>, Failure> {
 }
 
 /// Returns whether a setting differs from its default. Being set is not enough: a generated configuration file lists the defaults too.
-fn is_asked(values: &Values, name: &str) -> bool {
+fn is_requested(values: &Values, name: &str) -> bool {
     find(name).is_some_and(|key| values.text(key.name) != Some(key.default))
 }
 

@@ -61,7 +61,7 @@ fn who_demands_logins_is_warned_of_passwords_that_anybody_could_read() {
 }
 
 #[test]
-fn http_has_its_own_port_unless_it_is_taken_and_nobody_asked_for_it() {
+fn http_uses_its_default_port_unless_it_is_taken_and_was_not_requested() {
     let values = |flags: &[(&'static str, &str)]| {
         let flags = flags.iter().map(|&(name, text)| (name, text.to_owned())).collect();
         Values::resolve(&flags, std::iter::empty(), None).expect("settings")

@@ -17,7 +17,7 @@ use crate::size::parse_byte_rate;
 use crate::time::parse_duration;
 
 /// Maximum number of partitions in one request, so that its body fits even with the longest names.
-pub(super) const MOVES_A_REQUEST: usize = 2_000;
+pub(super) const MOVES_PER_REQUEST: usize = 2_000;
 /// The polling interval while waiting.
 pub(super) const ASKED_EVERY: Duration = Duration::from_millis(250);
 /// The exit code after Ctrl-C, by shell convention.
@@ -108,9 +108,9 @@ pub(super) async fn ask_for(
     if moves.is_empty() {
         return Ok(client.reassign(ReassignRequest { moves: Vec::new(), throttle }).await?);
     }
-    for (number, some) in moves.chunks(MOVES_A_REQUEST).enumerate() {
+    for (number, some) in moves.chunks(MOVES_PER_REQUEST).enumerate() {
         let outcome = client.reassign(ReassignRequest { moves: some.to_vec(), throttle }).await;
-        outcome.map_err(|error| match number * MOVES_A_REQUEST {
+        outcome.map_err(|error| match number * MOVES_PER_REQUEST {
             0 => Failure::from(error),
             taken => Failure::from(error).followed_by(&format!(" (the first {taken} partitions are moving)")),
         })?;

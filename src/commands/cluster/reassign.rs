@@ -117,7 +117,7 @@ async fn begin(client: &Client, plan: &Plan, throttle: Option<u64>, format: Form
     let before = Plan::of(plan.partitions.iter().filter_map(before).collect());
     let wanted: Vec<PartitionMove> = plan.partitions.iter().map(Entry::wanted).collect();
     let outcome = moves::ask_for(client, &wanted, throttle).await;
-    if outcome.is_err() && wanted.len() > moves::MOVES_A_REQUEST && format == Format::Text {
+    if outcome.is_err() && wanted.len() > moves::MOVES_PER_REQUEST && format == Format::Text {
         // The first partitions may already be moving.
         tell_way_back(&before)?;
     }

@@ -62,10 +62,10 @@ async fn find_ends(client: &Client, topic: &TopicDescription, patience: Duration
     let none = BTreeSet::new();
     let leaderless = tokio::select! {
         biased;
-        ends = ask_ends(client, topic, &none) => return ends,
+        ends = request_ends(client, topic, &none) => return ends,
         leaderless = find_leaderless(client, &topic.name, None, patience) => leaderless,
     };
-    let mut ends = ask_ends(client, topic, &leaderless).await;
+    let mut ends = request_ends(client, topic, &leaderless).await;
     ends.extend(leaderless.into_iter().map(|index| (index, Err(no_leader()))));
     ends
 }
@@ -76,7 +76,7 @@ fn no_leader() -> ClientError {
 }
 
 /// Requests the offsets of all partitions except those in `but`.
-async fn ask_ends(client: &Client, topic: &TopicDescription, but: &BTreeSet<PartitionIndex>) -> Ends {
+async fn request_ends(client: &Client, topic: &TopicDescription, but: &BTreeSet<PartitionIndex>) -> Ends {
     let mut ends = Ends::new();
     for partitions in topic.partitions.chunks(QUESTIONS_MAX) {
         let mut requests = JoinSet::new();

@@ -73,7 +73,7 @@ impl ShardHost {
             }
         }
         for peer in unresponsive {
-            self.give_up_peer(now, peer, effects);
+            self.abandon_peer_requests(now, peer, effects);
         }
     }
 }
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn who_owes_nothing_any_more_need_not_answer() {
+    fn peer_without_outstanding_requests_need_not_respond() {
         let mut echoes = Echoes { looked_at: Mono(0), asked: BTreeMap::from([(PEER, Mono(0))]) };
         assert!(echoes.look(Mono(0) + ECHO_TIMEOUT, &BTreeSet::new()).is_empty());
         assert!(echoes.asked.is_empty());

@@ -40,7 +40,7 @@ use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::lifecycle::Life;
 use crate::host::mail::{Mail, RequestNumber};
-use crate::host::requests::{Asker, Waiting};
+use crate::host::requests::{RequestSender, Waiting};
 use crate::peer::{Kind, Peer, PeerFrame, Unsent, encode};
 
 /// How long another node may take to respond: longer than a partition needs to elect a new leader. Requests to a node that receives nothing
@@ -124,7 +124,7 @@ impl ShardHost {
             position: position_of(sought),
             isolation: Isolation::Committed,
         };
-        self.list_offsets_here(Asker::Peer(from, request), vec![(0, wanted)], effects);
+        self.list_offsets_here(RequestSender::Peer(from, request), vec![(0, wanted)], effects);
     }
 
     /// Handles the response to a forwarded offset lookup.
@@ -161,7 +161,7 @@ impl ShardHost {
         for decided in decided {
             self.tell_decision(decided.origin, Err(undecided(false)), effects);
         }
-        self.give_up_late(now, latest, effects);
+        self.abandon_late_requests(now, latest, effects);
         self.state.forget_unread(now);
         let controller = self.state.controller_elsewhere();
         for (due, origin, command) in waiting {
@@ -582,7 +582,7 @@ mod tests {
             cluster.forwarded.waiting.pop_front().expect("it waits for a controller");
         let sent = RemoteRequest::Decide { origin, is_repeatable: command.is_repeatable() };
         cluster.remote.insert(1, to, due, sent);
-        host.give_up_peer(now, to, &mut Vec::new());
+        host.abandon_peer_requests(now, to, &mut Vec::new());
         // Another turn.
         node.connect(0, Listener::Native);
         answer(&mut node, connection)

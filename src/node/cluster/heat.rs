@@ -50,9 +50,9 @@ impl ShardHost {
 
     /// Completes a query of this shard with its result, or with `None` if there was no response.
     pub(super) fn handle_heat_told(&mut self, request: u64, heat: Option<ShardHeat>) {
-        let is_asked = |request: &RemoteRequest| matches!(request, RemoteRequest::Heat(_));
+        let is_requested = |request: &RemoteRequest| matches!(request, RemoteRequest::Heat(_));
         let pending =
-            self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_asked));
+            self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_requested));
         if let Some(RemoteRequest::Heat(number)) = pending {
             self.handle_report(number, ShardReport::Heat(heat));
         }

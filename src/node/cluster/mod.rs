@@ -230,9 +230,9 @@ impl ShardHost {
             Kind::Leads => self.state.handle_leads(from, frame),
             Kind::Held => self.state.handle_held(from, frame),
             Kind::ShardPorts => self.state.handle_shard_ports(from, frame),
-            Kind::AskGroup => self.handle_group_asked(now, from, frame, effects),
+            Kind::AskGroup => self.handle_forwarded_group_request(now, from, frame, effects),
             Kind::GroupAnswered => self.handle_group_answered(frame),
-            Kind::AskTransaction => self.handle_transaction_asked(from, frame),
+            Kind::AskTransaction => self.handle_peer_transaction_request(from, frame),
             Kind::TransactionAnswered => self.handle_transaction_answered(frame),
             Kind::DiskFull => cluster.replicas.handle_disk_full(now.mono, from),
             Kind::GivenUp => cluster.replicas.handle_given_up(now.mono, from),
@@ -287,7 +287,7 @@ impl ShardHost {
                 if loss != Loss::Closed {
                     cluster.replicas.handle_lost(now, peer, &mut self.state.store);
                 }
-                self.give_up_peer(now, peer, effects);
+                self.abandon_peer_requests(now, peer, effects);
             }
         }
     }
@@ -313,7 +313,7 @@ impl ShardHost {
         cluster.replicas.poll_timers(now, &mut self.state.store);
         while let Some(peer) = self.state.cluster.as_mut().and_then(|cluster| cluster.replicas.poll_silent())
         {
-            self.give_up_peer(now, peer, effects);
+            self.abandon_peer_requests(now, peer, effects);
         }
         while let Some(id) = self.state.cluster.as_mut().and_then(|cluster| cluster.replicas.poll_refilled())
         {

@@ -10,7 +10,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::native::cluster::PartitionReplicas;
 use ringmain_wire::native::hot::ShardHeat;
 
-use super::remote::{RemoteRequest, asker_of};
+use super::remote::{RemoteRequest, requesting_shard_of};
 use crate::host::ShardHost;
 use crate::metadata::messages::MetadataPost;
 use crate::peer::Peer;
@@ -97,12 +97,12 @@ impl ShardHost {
         }
         match relayed {
             Relayed::Replicas(partitions) => self.complete_replicas_query(request, partitions),
-            Relayed::Group(frame) => self.handle_group_told(request, frame),
+            Relayed::Group(frame) => self.complete_forwarded_group_request(request, frame),
             Relayed::Heat(heat) => self.handle_heat_told(request, Some(heat)),
             Relayed::Unanswered => {
                 // Treat it as an empty response. The number matches only one of these kinds.
                 self.complete_replicas_query(request, Vec::new());
-                self.handle_group_told(request, Bytes::new());
+                self.complete_forwarded_group_request(request, Bytes::new());
                 self.handle_heat_told(request, None);
             }
         }
@@ -112,7 +112,7 @@ impl ShardHost {
     pub(super) fn carry_back(&mut self, request: u64, relayed: Relayed) {
         self.peers
             .metadata_post
-            .push(asker_of(request), MetadataPost::Relay(RelayPost::Back(request, relayed)));
+            .push(requesting_shard_of(request), MetadataPost::Relay(RelayPost::Back(request, relayed)));
     }
 
     /// Handles a relay message from another shard of this node.

@@ -53,7 +53,7 @@ pub(crate) enum RemoteRequest {
 const SHARD_BITS: u32 = u16::BITS;
 
 /// Returns the shard that made a request.
-pub(super) const fn asker_of(number: u64) -> ShardId {
+pub(super) const fn requesting_shard_of(number: u64) -> ShardId {
     ShardId(number as u16)
 }
 
@@ -162,21 +162,25 @@ impl RemoteRequests {
 
 impl ShardHost {
     /// Abandons the requests to a peer whose link was lost. Their outcome is unknown.
-    pub(crate) fn give_up_peer(&mut self, now: Mono, peer: Peer, effects: &mut Effects<Mail>) {
-        self.give_up_where(now, |to, _| to == peer, effects);
+    pub(crate) fn abandon_peer_requests(&mut self, now: Mono, peer: Peer, effects: &mut Effects<Mail>) {
+        self.abandon_requests_where(now, |to, _| to == peer, effects);
     }
 
     /// Abandons all outstanding group requests.
-    pub(crate) fn give_up_group_requests(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        self.give_up_where(now, |_, request| matches!(request, RemoteRequest::Group(_)), effects);
+    pub(crate) fn abandon_group_requests(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        self.abandon_requests_where(now, |_, request| matches!(request, RemoteRequest::Group(_)), effects);
     }
 
     /// Abandons all outstanding transaction requests.
-    pub(crate) fn give_up_transaction_requests(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        self.give_up_where(now, |_, request| matches!(request, RemoteRequest::Transaction(_)), effects);
+    pub(crate) fn abandon_transaction_requests(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        self.abandon_requests_where(
+            now,
+            |_, request| matches!(request, RemoteRequest::Transaction(_)),
+            effects,
+        );
     }
 
-    fn give_up_where(
+    fn abandon_requests_where(
         &mut self,
         now: Mono,
         is_over: impl Fn(Peer, &RemoteRequest) -> bool,
@@ -184,20 +188,20 @@ impl ShardHost {
     ) {
         let over = self.state.cluster.as_mut().map(|cluster| cluster.remote.take(is_over));
         for (number, request) in over.into_iter().flatten() {
-            self.give_up_request(now, number, request, effects);
+            self.abandon_remote_request(now, number, request, effects);
         }
     }
 
     /// Abandons the requests that are due by `latest`.
-    pub(super) fn give_up_late(&mut self, now: Mono, latest: Mono, effects: &mut Effects<Mail>) {
+    pub(super) fn abandon_late_requests(&mut self, now: Mono, latest: Mono, effects: &mut Effects<Mail>) {
         let late = self.state.cluster.as_mut().map(|cluster| cluster.remote.take_late(latest));
         for (number, request) in late.into_iter().flatten() {
-            self.give_up_request(now, number, request, effects);
+            self.abandon_remote_request(now, number, request, effects);
         }
     }
 
     /// Fails a request that will get no response, so that its requester retries, possibly elsewhere.
-    fn give_up_request(
+    fn abandon_remote_request(
         &mut self,
         now: Mono,
         number: u64,
@@ -253,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_ends_a_request_of_its_kind_alone() {
+    fn response_completes_only_a_request_of_its_kind() {
         let mut requests = asked();
         let first = 1 << SHARD_BITS;
         assert!(requests.answer(first, |request| matches!(request, RemoteRequest::Find(..))).is_none());
@@ -262,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn what_takes_too_long_ends_and_so_does_what_a_lost_node_was_asked() {
+    fn requests_end_on_timeout_or_when_their_node_is_lost() {
         let mut requests = asked();
         let late = requests.take_late(Mono(20));
         assert_eq!(late.iter().map(|(number, _)| *number >> SHARD_BITS).collect::<Vec<_>>(), [4, 3]);
@@ -284,13 +288,13 @@ mod tests {
     }
 
     #[test]
-    fn no_start_is_answered_what_another_has_asked() {
+    fn responses_to_requests_of_another_generation_are_ignored() {
         let mut numbers = [7 << 40, 3 << 40, 5 << 40].map(|seed| {
             let mut requests = RemoteRequests::new(seed, ShardId(9));
             [requests.next_number(), requests.next_number(), requests.next_number()]
         });
         numbers.sort_unstable();
         assert!(numbers.windows(2).all(|starts| starts[0][2] < starts[1][0]), "{numbers:?}");
-        assert!(numbers.as_flattened().iter().all(|&number| asker_of(number) == ShardId(9)));
+        assert!(numbers.as_flattened().iter().all(|&number| requesting_shard_of(number) == ShardId(9)));
     }
 }

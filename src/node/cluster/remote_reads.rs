@@ -23,7 +23,7 @@ use crate::data::{FetchPart, FetchedPart};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::{Mail, RequestNumber};
-use crate::host::requests::{Asker, LocalFetch};
+use crate::host::requests::{LocalFetch, RequestSender};
 use crate::peer::{Kind, Peer, PeerFrame, encode};
 
 /// Maximum bytes per remote read, though one batch is always returned.
@@ -245,7 +245,7 @@ impl ShardHost {
         let part = FetchPart { partition, offset, bytes_max, leader_epoch, from_leader: false, isolation };
         let wait = Duration::from_millis(u64::from(wait_ms)).min(WAIT_MAX);
         let here = LocalFetch {
-            asker: Asker::Peer(from, request),
+            asker: RequestSender::Peer(from, request),
             parts: vec![(0, part)],
             bytes_min: 1,
             bytes_max: bytes_max as usize,
@@ -314,7 +314,7 @@ impl ShardState {
 
     /// Whether a sub-fetch reads a partition remotely. Only local clients' fetches do; other nodes request only what should be here.
     pub(crate) fn is_read_elsewhere(&self, here: &LocalFetch, id: PartitionId) -> bool {
-        matches!(here.asker, Asker::Shard(..)) && self.is_distant(id)
+        matches!(here.asker, RequestSender::Shard(..)) && self.is_distant(id)
     }
 
     /// Returns the cached bytes of a remote partition.
@@ -461,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_without_records_is_asked_for_again_and_its_marks_stay() {
+    fn empty_response_is_requested_again_and_its_watermarks_are_kept() {
         let mut distant = RemoteReads::default();
         distant.ask(place(7), 1, LATER);
         distant.answer((1, place(7)), told(), Bytes::new(), LATER);

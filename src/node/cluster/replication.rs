@@ -212,8 +212,8 @@ fn part_of(message: Message, payload: &mut Vec<Bytes>) -> ReplicationPart {
         }
         Body::Appended { round, answer: Answer::Outdated } => ReplicationMessage::Outdated { round },
         Body::Appended { round, answer: Answer::Damaged } => ReplicationMessage::Damaged { round },
-        Body::AskVote { position, is_real } => {
-            ReplicationMessage::AskVote { position: wire(position), is_real }
+        Body::RequestVote { position, is_real } => {
+            ReplicationMessage::RequestVote { position: wire(position), is_real }
         }
         Body::Voted { granted, is_real } => ReplicationMessage::Voted { granted, is_real },
         Body::TimeoutNow => ReplicationMessage::TimeoutNow,
@@ -266,8 +266,8 @@ fn message_of(
         }
         ReplicationMessage::Outdated { round } => Body::Appended { round, answer: Answer::Outdated },
         ReplicationMessage::Damaged { round } => Body::Appended { round, answer: Answer::Damaged },
-        ReplicationMessage::AskVote { position, is_real } => {
-            Body::AskVote { position: neutral(position), is_real }
+        ReplicationMessage::RequestVote { position, is_real } => {
+            Body::RequestVote { position: neutral(position), is_real }
         }
         ReplicationMessage::Voted { granted, is_real } => Body::Voted { granted, is_real },
         ReplicationMessage::TimeoutNow => Body::TimeoutNow,

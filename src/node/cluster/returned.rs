@@ -162,7 +162,7 @@ mod tests {
         let cluster = host.state.cluster.as_mut().unwrap();
         let (to, Message { partition, body, .. }) = cluster.replicas.poll_message(&host.state.store).unwrap();
         assert_eq!((to, partition), (NodeId(2), second));
-        assert!(matches!(body, Body::AskVote { is_real: false, .. }), "{body:?}");
+        assert!(matches!(body, Body::RequestVote { is_real: false, .. }), "{body:?}");
         assert!(
             cluster.replicas.poll_message(&host.state.store).is_none(),
             "it has passed over nothing else"

@@ -34,16 +34,16 @@ struct Question {
     epoch: LeaderEpoch,
     /// Records below this offset are known to be committed.
     offset: Offset,
-    asked_at: Mono,
+    requested_at: Mono,
 }
 
 impl Watermarks {
     /// Whether the same query was sent recently. If it already has a response, this replica lacks the records, and repeating it would not
     /// help.
-    fn has_asked(&self, partition: PartitionId, question: &Question) -> bool {
+    fn has_requested(&self, partition: PartitionId, question: &Question) -> bool {
         self.asked.get(&partition).is_some_and(|(_, last)| {
             (last.epoch, last.offset) == (question.epoch, question.offset)
-                && question.asked_at < last.asked_at + RENEWED_AFTER
+                && question.requested_at < last.requested_at + RENEWED_AFTER
         })
     }
 
@@ -63,8 +63,8 @@ impl ShardState {
             let copy = self.store.partition(partition).filter(|copy| !copy.is_led_here());
             let Some((copy, epoch)) = copy.zip(cluster.replicas.epoch(partition)) else { continue };
             let offset = copy.high_watermark();
-            let question = Question { epoch, offset, asked_at: cluster.now };
-            if cluster.watermarks.has_asked(partition, &question) {
+            let question = Question { epoch, offset, requested_at: cluster.now };
+            if cluster.watermarks.has_requested(partition, &question) {
                 continue;
             }
             let Ok(Some(leader)) = self.led_elsewhere(partition) else { continue };
@@ -88,10 +88,10 @@ impl ShardState {
         let Some(cluster) = &mut self.cluster else { return false };
         let Some(&RemoteRequest::Watermark(partition)) = cluster.remote.get(request) else { return false };
         let Some(&(_, question)) = cluster.watermarks.asked.get(&partition) else { return false };
-        let Question { epoch, offset, asked_at } = question;
+        let Question { epoch, offset, requested_at } = question;
         if fetched.error.is_none() && fetched.high_watermark > offset {
             cluster.replicas.handle_committed(partition, epoch, fetched.high_watermark, &mut self.store);
-        } else if cluster.now >= asked_at + RENEWED_AFTER && self.store.is_watched(partition) {
+        } else if cluster.now >= requested_at + RENEWED_AFTER && self.store.is_watched(partition) {
             // Nothing was committed for the whole wait, and some fetches are still waiting.
             self.ask_for_watermarks(&[(partition, offset)]);
         }
@@ -237,24 +237,24 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_is_asked_once_until_something_has_changed_or_the_question_is_old() {
+    fn leader_is_queried_once_until_something_changes_or_the_request_is_stale() {
         let at = |seconds| Mono(0) + Duration::from_secs(seconds);
-        let question = Question { epoch: LeaderEpoch(4), offset: Offset(7), asked_at: at(1) };
+        let question = Question { epoch: LeaderEpoch(4), offset: Offset(7), requested_at: at(1) };
         let mut watermarks = Watermarks::default();
-        assert!(!watermarks.has_asked(ID, &question));
+        assert!(!watermarks.has_requested(ID, &question));
         watermarks.asked.insert(ID, (1, question));
-        assert!(watermarks.has_asked(ID, &Question { asked_at: at(4), ..question }));
+        assert!(watermarks.has_requested(ID, &Question { requested_at: at(4), ..question }));
         let others = [
             Question { epoch: LeaderEpoch(5), ..question },
             // The answer may be on its way already, and say no more than that.
             Question { offset: Offset(8), ..question },
-            Question { asked_at: at(5), ..question },
+            Question { requested_at: at(5), ..question },
         ];
-        assert!(others.iter().all(|other| !watermarks.has_asked(ID, other)));
+        assert!(others.iter().all(|other| !watermarks.has_requested(ID, other)));
 
         watermarks.asked.insert(ID, (2, others[1]));
         watermarks.forget(ID, 1);
-        assert!(watermarks.has_asked(ID, &others[1]), "what was asked before matters no more");
+        assert!(watermarks.has_requested(ID, &others[1]), "what was asked before matters no more");
         watermarks.forget(ID, 2);
         assert!(watermarks.asked.is_empty());
     }

@@ -14,7 +14,7 @@ use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, Shard
 
 pub(crate) use self::slot::{LoadStep, Log, Phase, RETRY_AFTER, Slot, SlotId};
 use crate::host::components::ShardState;
-use crate::host::peers::{Asking, Peers};
+use crate::host::peers::{Peers, RequestKind};
 use crate::host::requests::Waiting;
 
 /// The state that one kind of coordinator builds from a partition of its topic.
@@ -70,7 +70,8 @@ impl<S: StateMachine> Slots<S> {
 
     /// Returns whether the caller must send the create command now: none is in flight, and the controller's shard has capacity for it.
     pub(crate) fn begin_topic_creation(&mut self, shard: &ShardState, peers: &Peers) -> bool {
-        let has_capacity = shard.identity.shard == ShardId(0) || peers.has_room(ShardId(0), Asking::Request);
+        let has_capacity =
+            shard.identity.shard == ShardId(0) || peers.has_room(ShardId(0), RequestKind::Request);
         let may_send = has_capacity && !self.is_creating_topic;
         if may_send {
             (self.is_creating_topic, self.is_topic_wanted) = (true, false);

@@ -28,10 +28,10 @@ use crate::host::connection::{Connection, Segment};
 use crate::host::dispatch::Flow;
 use crate::host::lending::Allowance;
 use crate::host::mail::{Mail, RequestNumber};
-use crate::host::peers::Asking;
+use crate::host::peers::RequestKind;
 use crate::host::reply::{Form, Reply};
 use crate::host::requester::Requester;
-use crate::host::requests::{Asker, FetchGather, FetchedParts, LocalFetch, Waiting, ticket};
+use crate::host::requests::{FetchGather, FetchedParts, LocalFetch, RequestSender, Waiting, ticket};
 
 /// The longest that a fetch waits.
 const FETCH_WAIT_MAX: Duration = Duration::from_secs(60);
@@ -102,14 +102,14 @@ impl ShardHost {
         let bytes_max = (bytes_max / giving).max(bytes_min).max(SHARE_BYTES_MIN).min(bytes_max);
         let own = sub_fetches.remove(&self.state.identity.shard);
         for (shard, parts) in sub_fetches {
-            self.peers.handle_asked(shard, Asking::Fetch);
+            self.peers.handle_asked(shard, RequestKind::Fetch);
             let ask = FetchPost::Ask { request: number, parts, bytes_min, bytes_max, step_bytes, deadline };
             self.peers.fetch_post.push(shard, ask);
         }
         // Run the local sub-fetch last: if served immediately it may cancel the others, and a cancellation must not overtake its request.
         if let Some(parts) = own {
             let here = LocalFetch {
-                asker: Asker::Shard(self.state.identity.shard, number),
+                asker: RequestSender::Shard(self.state.identity.shard, number),
                 parts,
                 bytes_min,
                 bytes_max,
@@ -170,7 +170,7 @@ impl ShardHost {
     /// Reports that a waiting sub-fetch has `bytes` available, since other sub-fetches may have the rest of the client's minimum.
     fn tell_bytes(&mut self, number: RequestNumber, bytes: usize, effects: &mut Effects<Mail>) {
         let Some(Waiting::LocalFetch(here)) = self.requests.get_mut(number) else { return };
-        let Asker::Shard(shard, request) = here.asker else { return };
+        let RequestSender::Shard(shard, request) = here.asker else { return };
         if !here.telling.as_mut().is_some_and(|telling| telling.is_due(bytes)) {
             return;
         }
@@ -279,7 +279,7 @@ impl ShardHost {
         let foreign = from != self.state.identity.shard;
         if foreign && fetched.iter().all(|(.., batches)| batches.is_empty()) {
             // No memory has to be returned, so the request is complete now.
-            self.peers.handle_over(from, Asking::Fetch);
+            self.peers.handle_over(from, RequestKind::Fetch);
         }
         let Some(Waiting::Fetch(gather)) = self.requests.get_mut(number) else {
             // The client is gone.
@@ -391,7 +391,8 @@ impl ShardHost {
     fn serve_within(&mut self, mut here: LocalFetch, bytes: usize, effects: &mut Effects<Mail>) {
         here.bytes_max = here.bytes_max.min(bytes);
         // Another node that requests no bytes only wants the high watermark.
-        let wants_bytes = |part: &FetchPart| part.bytes_max > 0 || matches!(here.asker, Asker::Shard(..));
+        let wants_bytes =
+            |part: &FetchPart| part.bytes_max > 0 || matches!(here.asker, RequestSender::Shard(..));
         let mut in_segments: Vec<usize> = (0..here.parts.len())
             .filter(|&place| {
                 wants_bytes(&here.parts[place].1) && self.state.lies_in_segment(&here.parts[place].1)
@@ -467,7 +468,7 @@ impl ShardHost {
                 }
             };
             self.trace_fetched(part, &batches);
-            if let Asker::Peer(peer, request) = here.asker {
+            if let RequestSender::Peer(peer, request) = here.asker {
                 // Data for another node is queued on its connection, which has its own limit.
                 self.state.answer_read(peer, request, &fetched_part, batches);
                 continue;
@@ -476,13 +477,13 @@ impl ShardHost {
             fetched.push((*place, fetched_part, batches));
         }
         match here.asker {
-            Asker::Shard(shard, request) if shard == self.state.identity.shard => {
+            RequestSender::Shard(shard, request) if shard == self.state.identity.shard => {
                 self.handle_fetched(shard, request, fetched, effects);
             }
-            Asker::Shard(shard, request) => {
+            RequestSender::Shard(shard, request) => {
                 self.peers.fetch_post.push(shard, FetchPost::Answer { request, parts: fetched });
             }
-            Asker::Peer(..) => {}
+            RequestSender::Peer(..) => {}
         }
     }
 }

@@ -10,7 +10,7 @@ use super::{FetchPart, FetchedPart};
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::outbox::Letter;
-use crate::host::requests::{Asker, LocalFetch};
+use crate::host::requests::{LocalFetch, RequestSender};
 
 /// A fetch message in an envelope between shards.
 #[derive(Debug)]
@@ -82,7 +82,7 @@ impl ShardHost {
         for message in self.peers.fetch_post.open(from, letter) {
             match message {
                 FetchPost::Ask { request, parts, bytes_min, bytes_max, step_bytes, deadline } => {
-                    let asker = Asker::Shard(from, request);
+                    let asker = RequestSender::Shard(from, request);
                     let telling = step_bytes.map(Telling::in_steps);
                     let here = LocalFetch { asker, parts, bytes_min, bytes_max, telling, deadline };
                     self.fetch_share(now, here, effects);

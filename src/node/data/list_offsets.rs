@@ -19,10 +19,10 @@ use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, RequestNumber};
-use crate::host::peers::Asking;
+use crate::host::peers::RequestKind;
 use crate::host::reply::{Form, Reply};
 use crate::host::requester::Requester;
-use crate::host::requests::{Asker, Waiting, ticket};
+use crate::host::requests::{RequestSender, Waiting, ticket};
 
 /// Memory limit for decompressing one batch during a search by timestamp.
 const DECOMPRESSED_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -45,7 +45,7 @@ pub(crate) struct ListingOffsets {
 #[derive(Debug)]
 pub(crate) struct LocalListOffsets {
     /// The shard that gathers the results.
-    pub(crate) asker: Asker,
+    pub(crate) asker: RequestSender,
     /// Results so far, each with its index in the request.
     parts: Vec<(u32, Listed)>,
     missing: usize,
@@ -54,7 +54,7 @@ pub(crate) struct LocalListOffsets {
 /// A sub-request with partitions that have yet to be looked up.
 #[derive(Debug)]
 struct Looking {
-    asker: Asker,
+    asker: RequestSender,
     share: RequestNumber,
     /// The remaining lookups, each with its index in the sub-request.
     left: Enumerate<vec::IntoIter<OffsetWanted>>,
@@ -107,8 +107,8 @@ impl ShardHost {
         }
         let missing = sub_requests.values().map(Vec::len).sum();
         let mut others = sub_requests.keys().filter(|&&shard| shard != here);
-        if let Some(&full) = others.find(|&&shard| !self.peers.has_room(shard, Asking::Request)) {
-            self.peers.stall(full, Asking::Request, from.connection);
+        if let Some(&full) = others.find(|&&shard| !self.peers.has_room(shard, RequestKind::Request)) {
+            self.peers.stall(full, RequestKind::Request, from.connection);
             return Flow::Wait;
         }
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
@@ -120,9 +120,9 @@ impl ShardHost {
         let number = self.requests.insert(Waiting::ListOffsets(ListingOffsets { reply, parts, missing }));
         for (shard, parts) in sub_requests {
             if shard == here {
-                self.list_offsets_here(Asker::Shard(here, number), parts, effects);
+                self.list_offsets_here(RequestSender::Shard(here, number), parts, effects);
             } else {
-                self.peers.handle_asked(shard, Asking::Request);
+                self.peers.handle_asked(shard, RequestKind::Request);
                 effects.push(Effect::Mail { to: shard, mail: Mail::ListOffsets { request: number, parts } });
             }
         }
@@ -132,7 +132,7 @@ impl ShardHost {
     /// Looks up offsets in partitions of this shard, and responds to `asker` once all are known.
     pub(crate) fn list_offsets_here(
         &mut self,
-        asker: Asker,
+        asker: RequestSender,
         wanted: Vec<(u32, OffsetWanted)>,
         effects: &mut Effects<Mail>,
     ) {
@@ -176,7 +176,7 @@ impl ShardHost {
     /// Looks up the offset in one partition. Returns `None` if the result comes later.
     fn list_offset_here(
         &mut self,
-        asker: Asker,
+        asker: RequestSender,
         share: RequestNumber,
         place: usize,
         wanted: OffsetWanted,
@@ -203,7 +203,7 @@ impl ShardHost {
             }
         }
         if position == Position::LatestTime {
-            self.state.store.want_newest_times(partition);
+            self.state.store.request_newest_times(partition);
         }
         let Some(here) = self.state.store.partition(partition) else {
             return Some(Err(if self.state.may_lack_topics() {
@@ -309,13 +309,13 @@ impl ShardHost {
         {
             let LocalListOffsets { asker, parts, .. } = listing;
             match asker {
-                Asker::Shard(shard, request) if shard == self.state.identity.shard => {
+                RequestSender::Shard(shard, request) if shard == self.state.identity.shard => {
                     self.handle_listed_offsets(request, parts);
                 }
-                Asker::Shard(shard, request) => {
+                RequestSender::Shard(shard, request) => {
                     effects.push(Effect::Mail { to: shard, mail: Mail::ListedOffsets { request, parts } });
                 }
-                Asker::Peer(peer, request) => {
+                RequestSender::Peer(peer, request) => {
                     parts.into_iter().for_each(|(_, listed)| self.state.answer_find(peer, request, listed));
                 }
             }
@@ -342,8 +342,8 @@ impl ShardHost {
 
 impl ShardState {
     /// Whether the requester is another node with a replica. It knows the leader, or soon will, so its request is not forwarded again.
-    fn has_copy(&self, asker: Asker, partition: PartitionId) -> bool {
-        let Asker::Peer(peer, _) = asker else { return false };
+    fn has_copy(&self, asker: RequestSender, partition: PartitionId) -> bool {
+        let RequestSender::Peer(peer, _) = asker else { return false };
         self.catalog.copies(partition).contains(&peer.node)
     }
 
@@ -434,7 +434,7 @@ mod tests {
                 position,
                 isolation: Isolation::Committed,
             };
-            host.list_offset_here(Asker::Shard(ShardId(0), 1), 1, 0, wanted, &mut Vec::new())
+            host.list_offset_here(RequestSender::Shard(ShardId(0), 1), 1, 0, wanted, &mut Vec::new())
         };
         assert_eq!(ask(Position::End), Some(Err(Reason::NotLeader)));
         assert!(matches!(ask(Position::Start), Some(Ok(_))));

@@ -18,7 +18,7 @@ use crate::host::ShardHost;
 use crate::host::audit::{Outcome, PendingChange};
 use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, RequestNumber};
-use crate::host::peers::Asking;
+use crate::host::peers::RequestKind;
 use crate::host::reply::{Form, Reply};
 use crate::host::requester::Requester;
 use crate::host::requests::{Waiting, ticket};
@@ -129,8 +129,8 @@ impl ShardHost {
             sub_requests.entry(self.state.owner(partition)).or_default().push((index, partition, task));
         }
         let mut others = sub_requests.keys().filter(|&&shard| shard != here);
-        if let Some(&full) = others.find(|&&shard| !self.peers.has_room(shard, Asking::Request)) {
-            self.peers.stall(full, Asking::Request, from.connection);
+        if let Some(&full) = others.find(|&&shard| !self.peers.has_room(shard, RequestKind::Request)) {
+            self.peers.stall(full, RequestKind::Request, from.connection);
             return Flow::Wait;
         }
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
@@ -146,7 +146,7 @@ impl ShardHost {
             if shard == here {
                 self.do_tasks_here(here, number, &tasks, effects);
             } else {
-                self.peers.handle_asked(shard, Asking::Request);
+                self.peers.handle_asked(shard, RequestKind::Request);
                 effects.push(Effect::Mail { to: shard, mail: Mail::Tasks { request: number, tasks } });
             }
         }

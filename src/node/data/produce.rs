@@ -23,7 +23,7 @@ use crate::host::congestion::Demand;
 use crate::host::connection::Connection;
 use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, RequestNumber};
-use crate::host::peers::{Asking, bulk_slots};
+use crate::host::peers::{RequestKind, bulk_slots};
 use crate::host::reply::{Form, Reply};
 use crate::host::requester::Requester;
 use crate::host::requests::{Waiting, of_ticket, ticket};
@@ -44,7 +44,7 @@ pub(crate) struct Producing {
     arrived: Mono,
     /// This is a chunk of a larger request, which gets its response when all chunks have completed.
     is_portion: bool,
-    /// The slots of [`Asking::BulkProduce`] that it takes for each shard to which it forwards batches.
+    /// The slots of [`RequestKind::BulkProduce`] that it takes for each shard to which it forwards batches.
     bulk_slots: usize,
 }
 
@@ -82,7 +82,7 @@ impl ShardHost {
         let here = self.state.identity.shard;
         let elsewhere = parts.clone().map(|part| (self.state.owner(part.partition), part.batch.len()));
         let elsewhere = elsewhere.filter(|&(owner, _)| owner != here);
-        let (sizes, mut lanes) = (elsewhere.clone().map(|(_, bytes)| bytes), &[Asking::Produce][..]);
+        let (sizes, mut lanes) = (elsewhere.clone().map(|(_, bytes)| bytes), &[RequestKind::Produce][..]);
         let bulk_slots = sizes.clone().max().map_or(0, |largest| {
             let outstanding =
                 self.clients.connections.get(&from.connection).map_or(0, Connection::outstanding);
@@ -90,7 +90,7 @@ impl ShardHost {
             let slots = bulk_slots(per_shard, outstanding);
             // Each connection may always send one request, because a stalled partition can hold all slots.
             if slots > 0 && (outstanding > 0 || acks == Acks::None) {
-                lanes = &[Asking::BulkProduce, Asking::Produce];
+                lanes = &[RequestKind::BulkProduce, RequestKind::Produce];
             }
             slots
         });
@@ -176,7 +176,7 @@ impl ShardHost {
             }
         }
         for (owner, batches) in forwarded {
-            self.peers.handle_asked(owner, Asking::Produce);
+            self.peers.handle_asked(owner, RequestKind::Produce);
             self.peers.take_bulk_slots(owner, bulk_slots);
             let mail = Mail::Produce { request: number, acks, batches, sent: now.mono };
             effects.push(Effect::Mail { to: owner, mail });

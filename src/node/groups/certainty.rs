@@ -5,12 +5,12 @@ use ringmain_coordinators::groups::{Answer, GroupError, TopicOffsets};
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::PartitionId;
 
-use super::Asker;
+use super::RequestSender;
 use crate::cluster::leader_confirmation::Released;
 use crate::host::ShardHost;
 
 /// Fetched offsets and the sender of the request.
-pub(super) type Told = (Asker, Vec<TopicOffsets>);
+pub(super) type Told = (RequestSender, Vec<TopicOffsets>);
 
 impl ShardHost {
     /// Responds with the offsets of a group stored in partition `id`, as soon as this node's leadership of it is confirmed.

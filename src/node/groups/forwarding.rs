@@ -12,7 +12,7 @@ use ringmain_wire::ids::{PartitionId, PartitionIndex};
 use ringmain_wire::native::frame::{self, Api};
 use ringmain_wire::peer::{AskGroup, GroupAnswered};
 
-use super::Asker;
+use super::RequestSender;
 use super::list::Reader;
 use super::routing::{GroupGather, Original};
 use crate::cluster::relay::Relayed;
@@ -77,7 +77,12 @@ impl ShardHost {
     }
 
     /// Requests from all other nodes the groups that they coordinate.
-    pub(super) fn ask_others_for_list(&mut self, now: Now, number: RequestNumber, original: &Original) {
+    pub(super) fn request_remote_group_lists(
+        &mut self,
+        now: Now,
+        number: RequestNumber,
+        original: &Original,
+    ) {
         let peers = self.state.other_coordinators();
         let Some(Waiting::Groups(GroupGather::List(list))) = self.requests.get_mut(number) else { return };
         let peers: Vec<(u32, Peer)> = match peers {
@@ -118,7 +123,7 @@ impl ShardHost {
     }
 
     /// Handles a request that another node has forwarded for a group of this node.
-    pub(crate) fn handle_group_asked(
+    pub(crate) fn handle_forwarded_group_request(
         &mut self,
         now: Now,
         from: Peer,
@@ -132,7 +137,7 @@ impl ShardHost {
             return self.state.answer_other_node(from, request, Bytes::new());
         };
         let form = native::Form::new(api, correlation);
-        let sender = Asker::Node { peer: from, request, form };
+        let sender = RequestSender::Node { peer: from, request, form };
         let partitions = self.state.catalog.by_name(OFFSETS_TOPIC).map(|topic| topic.partitions);
         match (ask, partitions) {
             (Request::List(ListGroups { prefix, .. }), _) => {
@@ -154,7 +159,7 @@ impl ShardHost {
     }
 
     /// Handles another node's response to a request of this shard.
-    pub(crate) fn handle_group_told(&mut self, request: u64, answer: Bytes) {
+    pub(crate) fn complete_forwarded_group_request(&mut self, request: u64, answer: Bytes) {
         let is_group = |request: &RemoteRequest| matches!(request, RemoteRequest::Group(_));
         let asked = self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_group));
         let Some(RemoteRequest::Group(waiting)) = asked else { return };

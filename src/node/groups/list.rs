@@ -202,7 +202,7 @@ impl GroupList {
     }
 
     /// Returns the requests for the next pages, each with its position and target shard.
-    pub(super) fn poll_questions(&mut self) -> Vec<(u32, ShardId, Request)> {
+    pub(super) fn poll_requests(&mut self) -> Vec<(u32, ShardId, Request)> {
         let mut requests = Vec::new();
         let sources = (0..).zip(&mut self.sources).filter(|_| self.error.is_none());
         for (position, source) in sources.filter(|(_, source)| source.groups.is_empty()) {
@@ -259,7 +259,7 @@ impl ShardHost {
         let list = GroupList::new(reader, prefix, shards.map(ShardId));
         let number = self.requests.insert(Waiting::Groups(GroupGather::List(list)));
         if let Some(original) = original.filter(|_| has_log) {
-            self.ask_others_for_list(now, number, &original);
+            self.request_remote_group_lists(now, number, &original);
         }
         self.settle_answers(number);
     }
@@ -291,7 +291,7 @@ impl ShardHost {
                 }
             },
         }
-        for (position, shard, part) in list.poll_questions() {
+        for (position, shard, part) in list.poll_requests() {
             self.ask_shard(now, shard, (number, position), None, part, effects);
         }
     }

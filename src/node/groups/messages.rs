@@ -6,7 +6,7 @@ use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::time::Now;
 use ringmain_wire::ids::{PartitionIndex, ShardId};
 
-use super::Asker;
+use super::RequestSender;
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::outbox::Letter;
@@ -55,7 +55,7 @@ impl ShardHost {
         for message in self.groups.post.open(from, letter) {
             match message {
                 GroupPost::Ask { request, place, partition, ask } => {
-                    let sender = Asker::Shard { shard: from, request, place };
+                    let sender = RequestSender::Shard { shard: from, request, place };
                     self.ask_coordinator(now, sender, partition, ask, effects);
                 }
                 GroupPost::Answer { request, place, answer } => {

@@ -60,7 +60,7 @@ const TAKEN_OVER_WITHIN_MS: i64 = 60_000;
 
 /// The sender of a request to a coordinator of this shard.
 #[derive(Clone, Copy, Debug)]
-enum Asker {
+enum RequestSender {
     /// A shard of this node, for the given position in one of its own requests.
     Shard { shard: ShardId, request: RequestNumber, place: u32 },
     /// A shard of another node, for a client that expects its response in this form.
@@ -80,7 +80,7 @@ pub(crate) struct Groups {
     /// The earliest deadline of any coordinator.
     deadline: Option<Mono>,
     /// The sender of each open request, and whether it wants stable offsets to resume from.
-    askers: BTreeMap<Ticket, (Asker, bool)>,
+    request_senders: BTreeMap<Ticket, (RequestSender, bool)>,
     uncertain: Uncertain<Told>,
     tickets: u64,
     post: Post<GroupPost>,
@@ -118,7 +118,7 @@ impl Groups {
             slots: Slots::new(),
             touched: BTreeSet::new(),
             deadline: None,
-            askers: BTreeMap::new(),
+            request_senders: BTreeMap::new(),
             uncertain: Uncertain::default(),
             tickets: 0,
             post: Post::new(shards),
@@ -326,7 +326,7 @@ impl ShardHost {
         }
         self.take_slots(now);
         self.poll_offsets_topic(now, effects);
-        self.answer_who_waits(now, effects);
+        self.handle_queued_group_requests(now, effects);
         // During shutdown, leave no work for another iteration.
         let steps = if self.groups.is_closing { usize::MAX } else { self.clients.turns.steps() };
         let (mut left, mut left_for_answers) = (Allowance::new(steps), Allowance::new(steps));

@@ -16,7 +16,7 @@ use super::list::{GroupList, Reader};
 use super::messages::GroupPost;
 use super::several::SeveralAnswers;
 use super::slot::Slot;
-use super::{Asker, GROUPS_BYTES_MAX, audit};
+use super::{GROUPS_BYTES_MAX, RequestSender, audit};
 use crate::host::ShardHost;
 use crate::host::audit::PendingChange;
 use crate::host::dispatch::Flow;
@@ -77,13 +77,13 @@ impl ShardHost {
             self.begin_list(now, Reader::Client(reply), prefix, original);
         } else {
             let change = PendingChange::begin(self, from, || audit::describe(&request));
-            self.ask_group_for(now, reply, request, original, change, effects);
+            self.send_group_request_for(now, reply, request, original, change, effects);
         }
         Flow::Next
     }
 
     /// Like `ask_group`, for a single group whose response slot is already reserved.
-    pub(crate) fn ask_group_for(
+    pub(crate) fn send_group_request_for(
         &mut self,
         now: Now,
         reply: Reply,
@@ -93,7 +93,7 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         let number = self.requests.insert(Waiting::Groups(GroupGather::One { reply, original, change }));
-        self.route_question(now, number, 0, request, effects);
+        self.route_request(now, number, 0, request, effects);
     }
 
     /// Passes a marker that is committed in one of this shard's offsets partitions to its coordinator. The request waiting under `number`
@@ -107,11 +107,11 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         let ask = Request::EndTransaction(*marker);
-        self.ask_coordinator(now, Asker::Marker(number), Some(partition), ask, effects);
+        self.ask_coordinator(now, RequestSender::Marker(number), Some(partition), ask, effects);
     }
 
     /// Starts a multi-group request for a client of this shard. `form` specifies the groups.
-    pub(crate) fn ask_about_groups(
+    pub(crate) fn begin_multi_group_request(
         &mut self,
         now: Now,
         from: &Requester,
@@ -122,7 +122,7 @@ impl ShardHost {
         let key = connection.reserve_answer();
         let several = GroupGather::Several(SeveralAnswers::new(from.clone(), Reply { key, form }));
         let number = self.requests.insert(Waiting::Groups(several));
-        self.put_questions(now, number, &mut Allowance::new(FIRST_STEPS), effects);
+        self.send_per_group_requests(now, number, &mut Allowance::new(FIRST_STEPS), effects);
         if let Some(Waiting::Groups(GroupGather::Several(several))) = self.requests.get_mut(number)
             && !several.has_asked_all()
             && let Some(connection) = self.clients.connections.get_mut(&from.connection)
@@ -134,7 +134,7 @@ impl ShardHost {
     }
 
     /// Routes a request to the coordinator of its group.
-    pub(super) fn route_question(
+    pub(super) fn route_request(
         &mut self,
         now: Now,
         number: RequestNumber,
@@ -179,7 +179,7 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         if shard == self.state.identity.shard {
-            let sender = Asker::Shard { shard, request, place };
+            let sender = RequestSender::Shard { shard, request, place };
             self.ask_coordinator(now, sender, partition, ask, effects);
         } else {
             self.groups.post.push(shard, GroupPost::Ask { request, place, partition, ask });
@@ -190,7 +190,7 @@ impl ShardHost {
     pub(super) fn ask_now(
         &mut self,
         now: Now,
-        sender: Asker,
+        sender: RequestSender,
         partition: Option<PartitionIndex>,
         ask: Request,
         effects: &mut Effects<Mail>,
@@ -234,7 +234,7 @@ impl ShardHost {
         let Some(coordinator) = slot.coordinator() else { return };
         self.groups.tickets += 1;
         let ticket = Ticket(self.groups.tickets);
-        self.groups.askers.insert(ticket, (sender, ask.wants_stable()));
+        self.groups.request_senders.insert(ticket, (sender, ask.wants_stable()));
         coordinator.set_room(GROUPS_BYTES_MAX.saturating_sub(held));
         coordinator.set_may_lack_topics(may_lack_topics);
         coordinator.handle(now, ticket, ask, &topics);
@@ -242,16 +242,16 @@ impl ShardHost {
     }
 
     /// Sends a response to the sender of the request.
-    pub(super) fn answer_asker(&mut self, sender: Asker, answer: Answer) {
+    pub(super) fn answer_asker(&mut self, sender: RequestSender, answer: Answer) {
         let (shard, request, place) = match sender {
-            Asker::Shard { shard, request, place } => (shard, request, place),
-            Asker::Marker(number) if answer == Answer::EndTransaction(Ok(())) => {
+            RequestSender::Shard { shard, request, place } => (shard, request, place),
+            RequestSender::Marker(number) if answer == Answer::EndTransaction(Ok(())) => {
                 return self.transactions.answer_number(number, TransactionAnswer::Marked);
             }
-            Asker::Marker(number) => {
+            RequestSender::Marker(number) => {
                 return self.transactions.answer_number(number, TransactionErrorCode::Loading);
             }
-            Asker::Node { peer, request, form } => {
+            RequestSender::Node { peer, request, form } => {
                 return self.state.answer_other_node(peer, request, form.group_answer(answer));
             }
         };

@@ -9,7 +9,7 @@ use ringmain_wire::ids::PartitionIndex;
 
 use super::routing::GroupGather;
 use super::slot::Slot;
-use super::{Asker, audit};
+use super::{RequestSender, audit};
 use crate::host::ShardHost;
 use crate::host::audit::PendingChange;
 use crate::host::mail::{Mail, RequestNumber};
@@ -22,13 +22,13 @@ use crate::host::requests::Waiting;
 const REQUEST_STEPS_MIN: usize = 200;
 
 /// The cost, in steps, of sending one request of a multi-group request, excluding its response.
-const QUESTION_STEPS: usize = 2;
+const REQUEST_STEPS: usize = 2;
 
 /// The work that waits for its share of an iteration.
 #[derive(Debug)]
 pub(super) struct Pieces {
     /// Requests that arrived after the iteration's allowance was used up, oldest first.
-    asked: VecDeque<(Asker, Option<PartitionIndex>, Request)>,
+    asked: VecDeque<(RequestSender, Option<PartitionIndex>, Request)>,
     /// The allowance for further requests.
     left: Allowance,
     /// The allowance for loading the partitions of new coordinators.
@@ -84,7 +84,7 @@ impl ShardHost {
     pub(super) fn ask_coordinator(
         &mut self,
         now: Now,
-        sender: Asker,
+        sender: RequestSender,
         partition: Option<PartitionIndex>,
         ask: Request,
         effects: &mut Effects<Mail>,
@@ -99,7 +99,7 @@ impl ShardHost {
     }
 
     /// Handles the queued requests. The remaining allowance is for requests that arrive before the end of the next iteration.
-    pub(super) fn answer_who_waits(&mut self, now: Now, effects: &mut Effects<Mail>) {
+    pub(super) fn handle_queued_group_requests(&mut self, now: Now, effects: &mut Effects<Mail>) {
         self.groups.pieces.renew(self.clients.turns.steps());
         // During shutdown, all requests are rejected immediately.
         while (self.groups.pieces.left.is_left() || self.groups.is_closing)
@@ -111,7 +111,7 @@ impl ShardHost {
     }
 
     /// Sends the next per-group requests of a multi-group request.
-    pub(super) fn put_questions(
+    pub(super) fn send_per_group_requests(
         &mut self,
         now: Now,
         number: RequestNumber,
@@ -120,14 +120,14 @@ impl ShardHost {
     ) {
         while left.is_left()
             && let Some(Waiting::Groups(GroupGather::Several(several))) = self.requests.get_mut(number)
-            && let Some((position, group_request)) = several.poll_question()
+            && let Some((position, group_request)) = several.poll_request()
         {
-            left.spend(QUESTION_STEPS);
-            match self.refuse_question(number, &group_request) {
+            left.spend(REQUEST_STEPS);
+            match self.refuse_per_group_request(number, &group_request) {
                 Some(refusal) => self.handle_group_answer(number, position, group_request.refuse(refusal)),
                 None => {
-                    self.audit_question(number, position, &group_request);
-                    self.route_question(now, number, position, group_request, effects);
+                    self.audit_per_group_request(number, position, &group_request);
+                    self.route_request(now, number, position, group_request, effects);
                 }
             }
         }
@@ -135,7 +135,7 @@ impl ShardHost {
     }
 
     /// Begins the audit line for one group of a multi-group request.
-    fn audit_question(&mut self, number: RequestNumber, position: u32, group_request: &Request) {
+    fn audit_per_group_request(&mut self, number: RequestNumber, position: u32, group_request: &Request) {
         let Some(Waiting::Groups(GroupGather::Several(several))) = self.requests.get(number) else { return };
         let change = PendingChange::begin(self, &several.from, || audit::describe(group_request));
         if let Some(Waiting::Groups(GroupGather::Several(several))) = self.requests.get_mut(number) {
@@ -144,11 +144,11 @@ impl ShardHost {
     }
 
     /// Returns an error if the client of a multi-group request is not authorized for this per-group request.
-    fn refuse_question(&self, number: RequestNumber, group_request: &Request) -> Option<GroupError> {
+    fn refuse_per_group_request(&self, number: RequestNumber, group_request: &Request) -> Option<GroupError> {
         let Some(Waiting::Groups(GroupGather::Several(several))) = self.requests.get(number) else {
             return None;
         };
-        several.reply().form.refuse_group_question(self, group_request)
+        several.reply().form.reject_group_request(self, group_request)
     }
 
     /// Responds to a multi-group request if it is complete, or queues it if it can continue.
@@ -191,7 +191,7 @@ impl ShardHost {
                 if !self.clients.connections.contains_key(&several.reply().key.connection) {
                     several.give_up();
                 }
-                self.put_questions(now, number, left, effects);
+                self.send_per_group_requests(now, number, left, effects);
             }
             Some(Waiting::Groups(GroupGather::List(_))) => {
                 self.go_on_with_list(now, number, left, effects);

@@ -53,11 +53,11 @@ impl SeveralAnswers {
     }
 
     /// Returns the next per-group request and its position.
-    pub(super) fn poll_question(&mut self) -> Option<(u32, Request)> {
+    pub(super) fn poll_request(&mut self) -> Option<(u32, Request)> {
         if self.has_asked_all || self.answers.len() == UNDER_WAY_MAX {
             return None;
         }
-        let Some(request) = self.reply.form.next_group_question() else {
+        let Some(request) = self.reply.form.next_group_request() else {
             self.has_asked_all = true;
             return None;
         };

@@ -155,7 +155,7 @@ impl ShardHost {
         }
         while self.append_groups(now, id, &mut slot) {}
         while let Some((ticket, answer)) = slot.coordinator().and_then(Coordinator::poll_answer) {
-            let Some((asker, wants_stable)) = self.groups.askers.remove(&ticket) else { continue };
+            let Some((asker, wants_stable)) = self.groups.request_senders.remove(&ticket) else { continue };
             self.groups.pieces.note_answer(&answer);
             match answer {
                 Answer::FetchOffsets(Ok(offsets)) if wants_stable => {

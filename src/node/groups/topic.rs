@@ -59,7 +59,7 @@ impl ShardHost {
             (GroupState::default(), None)
         });
         for (ticket, answer) in closed.into_values().flat_map(|slot| slot.give_up(now)) {
-            if let Some((sender, _)) = self.groups.askers.remove(&ticket) {
+            if let Some((sender, _)) = self.groups.request_senders.remove(&ticket) {
                 self.answer_asker(sender, answer);
             }
         }
@@ -96,7 +96,7 @@ impl ShardHost {
         let exists = self.state.catalog.by_name(OFFSETS_TOPIC).is_some();
         for (number, position, request) in core::mem::take(&mut self.groups.topic_creation.questions) {
             if exists {
-                self.route_question(now, number, position, request, effects);
+                self.route_request(now, number, position, request, effects);
             } else {
                 self.handle_group_answer(number, position, request.refuse(GroupError::Unavailable));
             }
@@ -116,6 +116,6 @@ impl ShardHost {
         for (number, position, request) in core::mem::take(&mut self.groups.topic_creation.questions) {
             self.handle_group_answer(number, position, request.refuse(GroupError::Unavailable));
         }
-        self.give_up_group_requests(now.mono, effects);
+        self.abandon_group_requests(now.mono, effects);
     }
 }

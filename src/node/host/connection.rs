@@ -110,10 +110,10 @@ pub struct Connection {
     /// The connection's quota state.
     pub(crate) standing: Standing,
     /// The connection holds, or is waiting for, frame budget.
-    has_asked_room: bool,
+    has_requested_budget: bool,
     /// The frame that the budget was for has been processed, and the buffer holds the next one.
     has_next_frame: bool,
-    close_asked: bool,
+    close_requested: bool,
 }
 
 impl Connection {
@@ -143,9 +143,9 @@ impl Connection {
             has_older_versions: false,
             admission: Admission::default(),
             standing: Standing::default(),
-            has_asked_room: false,
+            has_requested_budget: false,
             has_next_frame: false,
-            close_asked: false,
+            close_requested: false,
         }
     }
 
@@ -343,8 +343,8 @@ impl Connection {
         self.poll_send(now, effects);
         self.poll_room(budget);
         if self.phase == Phase::Closing {
-            if self.is_idle() && !self.close_asked && self.admission.may_leave(now) {
-                self.close_asked = true;
+            if self.is_idle() && !self.close_requested && self.admission.may_leave(now) {
+                self.close_requested = true;
                 effects.push(Effect::Close { connection: self.client.connection });
             }
         } else if !self.receiving && !self.stalled && self.has_credit() {
@@ -355,14 +355,14 @@ impl Connection {
     /// Closes the connection immediately, regardless of operations in flight.
     pub fn abort<M>(&mut self, effects: &mut Effects<M>) {
         self.close();
-        if !self.close_asked {
-            self.close_asked = true;
+        if !self.close_requested {
+            self.close_requested = true;
             effects.push(Effect::Close { connection: self.client.connection });
         }
     }
 
     fn poll_send<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
-        if self.sending.is_some() || self.close_asked {
+        if self.sending.is_some() || self.close_requested {
             return;
         }
         let (mut segments, mut sending, mut bytes) = (Vec::new(), Vec::new(), 0);
@@ -393,14 +393,14 @@ impl Connection {
 
     /// Updates the frame budget, which is held as long as all or part of a large frame is buffered.
     fn poll_room(&mut self, budget: &mut FrameRoom) {
-        if !self.has_asked_room || self.receiving {
+        if !self.has_requested_budget || self.receiving {
             return;
         }
         // The start of the next frame may have arrived with the end of the last one. It gets its own budget and deadline.
         let is_next = core::mem::take(&mut self.has_next_frame);
         match self.large_frame_bytes().filter(|_| !is_next) {
             None => {
-                self.has_asked_room = false;
+                self.has_requested_budget = false;
                 budget.give_back(self.client.connection);
             }
             Some(frame_bytes) if frame_bytes <= self.received.len() => {
@@ -416,7 +416,7 @@ impl Connection {
         let into = match rest {
             None => None,
             Some(frame_bytes) => {
-                (self.has_asked_room, self.has_next_frame) = (true, false);
+                (self.has_requested_budget, self.has_next_frame) = (true, false);
                 if !budget.ask(self.client.connection, frame_bytes, now) {
                     return;
                 }

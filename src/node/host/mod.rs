@@ -102,9 +102,9 @@ use lending::Lending;
 use lifecycle::Life;
 use logins::LoginDesk;
 use mail::Mail;
-use peers::{Asking, Peers};
+use peers::{Peers, RequestKind};
 use requester::Requester;
-use requests::{Asker, Requests, Waiting};
+use requests::{RequestSender, Requests, Waiting};
 use slow_clients::SlowClients;
 use stages::Stages;
 use throttling::Throttling;
@@ -303,20 +303,20 @@ impl ShardHost {
             Mail::Produced { request, parts, paces, sent } => {
                 self.hot.handle_paces(now.mono, from, &paces);
                 self.stages.handle_mail(now.mono, sent);
-                self.peers.handle_over(from, Asking::Produce);
+                self.peers.handle_over(from, RequestKind::Produce);
                 self.handle_produced_there(now.mono, from, request, parts);
             }
             Mail::Fetches { letter } => self.handle_fetch_post(now.mono, from, letter, effects),
             Mail::ListOffsets { request, parts } => {
-                self.list_offsets_here(Asker::Shard(from, request), parts, effects);
+                self.list_offsets_here(RequestSender::Shard(from, request), parts, effects);
             }
             Mail::ListedOffsets { request, parts } => {
-                self.peers.handle_over(from, Asking::Request);
+                self.peers.handle_over(from, RequestKind::Request);
                 self.handle_listed_offsets(request, parts);
             }
             Mail::Tasks { request, tasks } => self.do_tasks_here(from, request, &tasks, effects),
             Mail::TasksDone { request, parts } => {
-                self.peers.handle_over(from, Asking::Request);
+                self.peers.handle_over(from, RequestKind::Request);
                 self.handle_tasks_done(request, parts);
             }
             Mail::AskStats { request, question } => {
@@ -324,7 +324,7 @@ impl ShardHost {
                 effects.push(Effect::Mail { to: from, mail });
             }
             Mail::Stats { request, report } => {
-                self.peers.handle_over(from, Asking::Request);
+                self.peers.handle_over(from, RequestKind::Request);
                 self.handle_report(request, report);
             }
             Mail::Command { request, command } => {
@@ -475,7 +475,7 @@ impl Host for ShardHost {
         while let Some(request) = self.requests.pop_due(now.mono) {
             self.finish_fetch_here(request, effects);
         }
-        self.state.store.answer_held_up(now.mono);
+        self.state.store.time_out_stalled_requests(now.mono);
         self.retry_former_logs(now.mono, effects);
         self.handle_store(now.mono, effects);
         // Repeat until no more memory is borrowed or returned: after that, only an event can wake a waiting fetch.

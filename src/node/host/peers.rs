@@ -12,7 +12,7 @@ use crate::metadata::messages::MetadataPost;
 
 /// The kinds of requests that are limited separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Asking {
+pub(crate) enum RequestKind {
     /// Produce requests, which may wait for capacity in the other shard's store. Limited to [`PRODUCES_MAX`].
     Produce,
     /// Large or pipelined produce requests. They also take [slots](bulk_slots) here, so that they never fill the produce lane.
@@ -23,14 +23,14 @@ pub(crate) enum Asking {
     Fetch,
 }
 
-/// The limit for each kind, in the order of [`Asking`].
+/// The limit for each kind, in the order of [`RequestKind`].
 const OPEN_MAX: [usize; 4] = [PRODUCES_MAX, PRODUCES_MAX / 8 * 7, REQUESTS_MAX, usize::MAX];
-/// The bytes of one slot of [`Asking::BulkProduce`]: a shard forwards about 7 MiB to another one at a time.
+/// The bytes of one slot of [`RequestKind::BulkProduce`]: a shard forwards about 7 MiB to another one at a time.
 const SLOT_BYTES: usize = 32 << 10;
 /// A connection that has this many responses outstanding is pipelining.
 const PIPELINED_MIN: usize = 16;
 
-/// Returns the slots of [`Asking::BulkProduce`] taken by a request that forwards `bytes` to a shard, from a connection with `outstanding`
+/// Returns the slots of [`RequestKind::BulkProduce`] taken by a request that forwards `bytes` to a shard, from a connection with `outstanding`
 /// responses. A small request of a connection that is not pipelining takes none.
 pub(crate) const fn bulk_slots(bytes: usize, outstanding: usize) -> usize {
     if bytes < SLOT_BYTES / 2 && outstanding < PIPELINED_MIN { 0 } else { bytes.div_ceil(SLOT_BYTES) }
@@ -50,7 +50,7 @@ pub(crate) struct Peers {
 
 #[derive(Debug)]
 struct Peer {
-    /// In the order of [`Asking`].
+    /// In the order of [`RequestKind`].
     lanes: [Lane; OPEN_MAX.len()],
     /// The shard will send no more requests.
     drained: bool,
@@ -76,7 +76,7 @@ impl Peers {
     }
 
     /// Whether another request can be sent to `shard`. False while others wait for the same lane, unless one of them is being admitted.
-    pub(crate) fn has_room(&self, shard: ShardId, kind: Asking) -> bool {
+    pub(crate) fn has_room(&self, shard: ShardId, kind: RequestKind) -> bool {
         let lane = &self.peers[usize::from(shard.get())].lanes[kind as usize];
         (self.is_admitting || lane.stalled.is_empty()) && lane.has_room()
     }
@@ -85,7 +85,7 @@ impl Peers {
     ///
     /// # Panics
     /// If the lane is full.
-    pub(crate) fn handle_asked(&mut self, shard: ShardId, kind: Asking) {
+    pub(crate) fn handle_asked(&mut self, shard: ShardId, kind: RequestKind) {
         let lane = self.lane_mut(shard, kind);
         assert!(lane.has_room(), "shard {shard} is asked beyond its room");
         lane.open += 1;
@@ -93,22 +93,22 @@ impl Peers {
     }
 
     /// Records that a request to `shard` has completed.
-    pub(crate) fn handle_over(&mut self, shard: ShardId, kind: Asking) {
+    pub(crate) fn handle_over(&mut self, shard: ShardId, kind: RequestKind) {
         self.lane_mut(shard, kind).open -= 1;
     }
 
-    /// Takes slots of [`Asking::BulkProduce`] for a request to `shard`. It may take more than are left.
+    /// Takes slots of [`RequestKind::BulkProduce`] for a request to `shard`. It may take more than are left.
     pub(crate) fn take_bulk_slots(&mut self, shard: ShardId, slots: usize) {
-        self.lane_mut(shard, Asking::BulkProduce).open += slots;
+        self.lane_mut(shard, RequestKind::BulkProduce).open += slots;
     }
 
     /// Releases the slots of a completed request.
     pub(crate) fn release_bulk_slots(&mut self, shard: ShardId, slots: usize) {
-        self.lane_mut(shard, Asking::BulkProduce).open -= slots;
+        self.lane_mut(shard, RequestKind::BulkProduce).open -= slots;
     }
 
     /// Queues `connection` for capacity; [`admit`](Self::admit) returns it when there is some.
-    pub(crate) fn stall(&mut self, shard: ShardId, kind: Asking, connection: ConnectionId) {
+    pub(crate) fn stall(&mut self, shard: ShardId, kind: RequestKind, connection: ConnectionId) {
         let lane = self.lane_mut(shard, kind);
         if lane.waiting.insert(connection) {
             lane.stalled.push_back(connection);
@@ -141,7 +141,7 @@ impl Peers {
         others.all(|(_, peer)| peer.drained)
     }
 
-    fn lane_mut(&mut self, shard: ShardId, kind: Asking) -> &mut Lane {
+    fn lane_mut(&mut self, shard: ShardId, kind: RequestKind) -> &mut Lane {
         &mut self.peers[usize::from(shard.get())].lanes[kind as usize]
     }
 }
@@ -170,47 +170,47 @@ mod tests {
     const PEER: ShardId = ShardId(1);
 
     #[test]
-    fn who_waits_for_room_is_served_before_newcomers_and_fetches_do_not_stop_requests() {
+    fn waiters_are_served_before_newcomers_and_fetches_do_not_block_requests() {
         let mut peers = Peers::new(2);
         for _ in 0..2 * REQUESTS_MAX {
-            peers.handle_asked(PEER, Asking::Fetch);
+            peers.handle_asked(PEER, RequestKind::Fetch);
         }
         for _ in 0..REQUESTS_MAX {
-            assert!(peers.has_room(PEER, Asking::Request));
-            peers.handle_asked(PEER, Asking::Request);
+            assert!(peers.has_room(PEER, RequestKind::Request));
+            peers.handle_asked(PEER, RequestKind::Request);
         }
-        assert!(!peers.has_room(PEER, Asking::Request));
+        assert!(!peers.has_room(PEER, RequestKind::Request));
         let waits = |slot| ConnectionId { slot, generation: 1 };
-        (0..3).for_each(|slot| peers.stall(PEER, Asking::Request, waits(slot)));
-        peers.handle_over(PEER, Asking::Fetch);
+        (0..3).for_each(|slot| peers.stall(PEER, RequestKind::Request, waits(slot)));
+        peers.handle_over(PEER, RequestKind::Fetch);
         assert_eq!(peers.admit(), None);
-        peers.handle_over(PEER, Asking::Request);
-        assert!(!peers.has_room(PEER, Asking::Request), "others came first");
+        peers.handle_over(PEER, RequestKind::Request);
+        assert!(!peers.has_room(PEER, RequestKind::Request), "others came first");
         assert_eq!(peers.admit(), Some(waits(0)));
-        assert!(peers.has_room(PEER, Asking::Request));
-        peers.handle_asked(PEER, Asking::Request);
+        assert!(peers.has_room(PEER, RequestKind::Request));
+        peers.handle_asked(PEER, RequestKind::Request);
         assert_eq!(peers.admit(), None, "one place, one connection");
-        peers.handle_over(PEER, Asking::Request);
+        peers.handle_over(PEER, RequestKind::Request);
         assert_eq!(peers.admit(), Some(waits(1)));
         // It has gone, or asks another shard now.
         assert_eq!(peers.admit(), Some(waits(2)));
         assert_eq!(peers.admit(), None);
-        assert!(peers.has_room(PEER, Asking::Request));
+        assert!(peers.has_room(PEER, RequestKind::Request));
     }
 
     #[test]
     fn who_waits_already_does_not_wait_once_more() {
         let mut peers = Peers::new(2);
-        (0..REQUESTS_MAX).for_each(|_| peers.handle_asked(PEER, Asking::Request));
+        (0..REQUESTS_MAX).for_each(|_| peers.handle_asked(PEER, RequestKind::Request));
         let waits = ConnectionId { slot: 0, generation: 1 };
         for _ in 0..2 {
             // Its next request is looked at again with each answer that its client takes.
-            (0..3).for_each(|_| peers.stall(PEER, Asking::Request, waits));
-            peers.handle_over(PEER, Asking::Request);
+            (0..3).for_each(|_| peers.stall(PEER, RequestKind::Request, waits));
+            peers.handle_over(PEER, RequestKind::Request);
             assert_eq!(peers.admit(), Some(waits));
-            peers.handle_asked(PEER, Asking::Request);
+            peers.handle_asked(PEER, RequestKind::Request);
         }
-        peers.handle_over(PEER, Asking::Request);
+        peers.handle_over(PEER, RequestKind::Request);
         assert_eq!(peers.admit(), None);
     }
 
@@ -218,22 +218,22 @@ mod tests {
     fn batches_that_wait_at_another_shard_hold_up_nothing_else() {
         let mut peers = Peers::new(2);
         let waits = |slot| ConnectionId { slot, generation: 1 };
-        for kind in [Asking::Produce, Asking::Request] {
+        for kind in [RequestKind::Produce, RequestKind::Request] {
             assert!(peers.has_room(PEER, kind), "{kind:?}");
             while peers.has_room(PEER, kind) {
                 peers.handle_asked(PEER, kind);
             }
             peers.stall(PEER, kind, waits(kind as u32));
         }
-        peers.handle_over(PEER, Asking::Request);
+        peers.handle_over(PEER, RequestKind::Request);
         assert_eq!(
             peers.admit(),
-            Some(waits(Asking::Request as u32)),
+            Some(waits(RequestKind::Request as u32)),
             "although one with batches came first"
         );
-        peers.handle_asked(PEER, Asking::Request);
+        peers.handle_asked(PEER, RequestKind::Request);
         assert_eq!(peers.admit(), None);
-        peers.handle_over(PEER, Asking::Produce);
-        assert_eq!(peers.admit(), Some(waits(Asking::Produce as u32)));
+        peers.handle_over(PEER, RequestKind::Produce);
+        assert_eq!(peers.admit(), Some(waits(RequestKind::Produce as u32)));
     }
 }

@@ -10,7 +10,7 @@ use ringmain_wire::ids::ShardId;
 
 use super::ShardHost;
 use super::mail::Mail;
-use super::peers::Asking;
+use super::peers::RequestKind;
 use crate::data::fetch_messages::FetchPost;
 
 impl ShardHost {
@@ -60,7 +60,7 @@ impl ShardHost {
         for (to, segments) in foreign {
             self.peers.fetch_post.push(to, FetchPost::Release { segments });
             // A response contains at most one sub-fetch per shard, so this completes exactly one.
-            self.peers.handle_over(to, Asking::Fetch);
+            self.peers.handle_over(to, RequestKind::Fetch);
         }
     }
 }

@@ -52,22 +52,22 @@ pub(crate) enum Form {
 
 impl Form {
     /// Returns the next per-group request of a request that covers several groups.
-    pub(crate) fn next_group_question(&mut self) -> Option<groups::Request> {
+    pub(crate) fn next_group_request(&mut self) -> Option<groups::Request> {
         match self {
             Self::Native(form) => unreachable!("{form:?} asks one question"),
-            Self::Kafka(form) => form.next_group_question(),
+            Self::Kafka(form) => form.next_group_request(),
         }
     }
 
     /// Returns the error if the client may not make this per-group request.
-    pub(crate) fn refuse_group_question(
+    pub(crate) fn reject_group_request(
         &self,
         host: &ShardHost,
         question: &groups::Request,
     ) -> Option<groups::GroupError> {
         match self {
             Self::Native(form) => unreachable!("{form:?} asks one question"),
-            Self::Kafka(form) => form.refuse_group_question(host.authorizer(), question),
+            Self::Kafka(form) => form.reject_group_request(host.authorizer(), question),
         }
     }
 

@@ -23,7 +23,7 @@ use crate::data::{FetchPart, FetchedPart};
 use crate::groups::{GroupGather, SeatId};
 use crate::metadata::topics::Deciding;
 use crate::peer::Peer;
-use crate::transactions::{Asking, InStore};
+use crate::transactions::{InStore, RequestKind};
 
 /// Maximum number of parts per request. Enough for any Kafka request, in which each part is an element.
 pub(crate) const PARTS_MAX: usize = 1 << PART_BITS;
@@ -96,7 +96,7 @@ pub(crate) enum Waiting {
     /// The creation of the topic that stores groups.
     OffsetsTopic,
     /// Transaction responses, for a client of this shard.
-    Transactions(Asking),
+    Transactions(RequestKind),
     /// A store operation for a transaction.
     ForTransaction(InStore),
     /// The creation of the topic that stores transactional IDs.
@@ -109,7 +109,7 @@ impl Waiting {
         let (Self::LocalFetch(here) | Self::FetchReading(FetchReading { here, .. })) = self else {
             return None;
         };
-        if let Asker::Shard(shard, request) = here.asker { Some((shard, request)) } else { None }
+        if let RequestSender::Shard(shard, request) = here.asker { Some((shard, request)) } else { None }
     }
 }
 
@@ -134,7 +134,7 @@ pub(crate) struct FetchGather {
 
 /// The shard that gathers the results of a sub-request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Asker {
+pub(crate) enum RequestSender {
     /// A shard of this node, and its request number.
     Shard(ShardId, RequestNumber),
     /// A shard of another node, and its request number.
@@ -145,7 +145,7 @@ pub(crate) enum Asker {
 #[derive(Debug)]
 pub(crate) struct LocalFetch {
     /// The shard that gathers the results.
-    pub(crate) asker: Asker,
+    pub(crate) asker: RequestSender,
     /// The partitions to read, each with its index in the request.
     pub(crate) parts: Vec<(u32, FetchPart)>,
     /// The number of bytes to wait for.
@@ -208,7 +208,7 @@ impl Requests {
     pub(crate) fn are_for_other_nodes(&self) -> bool {
         let is_theirs = |waiting: &Waiting| match waiting {
             Waiting::PeerProduce { .. } | Waiting::PeerDecision { .. } | Waiting::Change => true,
-            Waiting::LocalListOffsets(listing) => matches!(listing.asker, Asker::Peer(..)),
+            Waiting::LocalListOffsets(listing) => matches!(listing.asker, RequestSender::Peer(..)),
             _ => false,
         };
         self.waiting.values().all(is_theirs)
@@ -308,7 +308,7 @@ mod tests {
     #[test]
     fn a_share_is_found_by_who_gathers_it_while_it_waits() {
         let (one, other) = (ShardId(1), ShardId(2));
-        let asker = Asker::Shard(one, 7);
+        let asker = RequestSender::Shard(one, 7);
         let here = LocalFetch {
             asker,
             parts: Vec::new(),

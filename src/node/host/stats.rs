@@ -13,7 +13,7 @@ use ringmain_wire::native::messages::{Counter, MemoryUse, ShardStages, ShardStat
 use super::ShardHost;
 use super::dispatch::Flow;
 use super::mail::{Mail, MetadataLog, Question, RequestNumber, ShardReport};
-use super::peers::Asking;
+use super::peers::RequestKind;
 use super::reply::{Form, Reply};
 use super::requester::Requester;
 use super::requests::Waiting;
@@ -83,8 +83,8 @@ impl ShardHost {
         let others: Vec<ShardId> =
             wanted.iter().copied().filter(|&shard| shard != self.state.identity.shard).collect();
         for &shard in &others {
-            if !self.peers.has_room(shard, Asking::Request) {
-                self.peers.stall(shard, Asking::Request, from.connection);
+            if !self.peers.has_room(shard, RequestKind::Request) {
+                self.peers.stall(shard, RequestKind::Request, from.connection);
                 return Flow::Wait;
             }
         }
@@ -106,7 +106,7 @@ impl ShardHost {
             missing: wanted.len() + elsewhere,
         }));
         for &shard in &others {
-            self.peers.handle_asked(shard, Asking::Request);
+            self.peers.handle_asked(shard, RequestKind::Request);
             effects.push(Effect::Mail { to: shard, mail: Mail::AskStats { request: number, question } });
         }
         if others.len() < wanted.len() {

@@ -23,7 +23,7 @@ const STEPS_MIN: usize = 10;
 /// Requests without batches that are smaller than this are handled immediately.
 const LARGE_REQUEST_BYTES: usize = 16 * 1024;
 /// The bytes of a large request that count as one step.
-const REQUEST_BYTES_A_STEP: usize = 128;
+const REQUEST_BYTES_PER_STEP: usize = 128;
 
 /// Whether a request of this size may take several iterations.
 pub(crate) const fn is_large(bytes: usize) -> bool {
@@ -98,7 +98,7 @@ impl Turns {
             return true;
         }
         let is_admitted = self.left.is_left();
-        self.left.spend(bytes / REQUEST_BYTES_A_STEP);
+        self.left.spend(bytes / REQUEST_BYTES_PER_STEP);
         if !is_admitted {
             self.postpone(connection);
         }

@@ -11,7 +11,7 @@ use ringmain_wire::peer::TransactionWish as Wish;
 
 use super::form::Kept;
 use super::respond;
-use super::topics::asked_topic;
+use super::topics::requested_topic;
 use super::topics::{PartRefused, Topic, Topics};
 use super::transactions::kafka_ask_transaction;
 use super::transactions::may_transact;
@@ -33,8 +33,9 @@ pub(super) fn kafka_add_partitions_to_txn(
         let topics = Topics::new(named.map(|topic| Topic::unknown(topic.name, topic.partitions)));
         return Ok(respond(&mut host.clients, asked, &topics.added(ID_DENIED)));
     }
-    let mut topics =
-        Topics::new(named.map(|topic| asked_topic(host.authorizer(), asked, topic.name, topic.partitions)));
+    let mut topics = Topics::new(
+        named.map(|topic| requested_topic(host.authorizer(), asked, topic.name, topic.partitions)),
+    );
     let all: Vec<_> = topics
         .iter()
         .flat_map(|topic| topic.partitions.iter().map(|&index| topic.partition(index)))

@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_request_is_answered_once_all_its_portions_are_in() {
+    fn large_request_gets_its_response_once_all_chunks_are_appended() {
         let mut client = Client::new(4);
         client.create("orders", 42);
         let legal = legal_batch();
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_above_the_limit_ends_its_connection() {
+    fn only_requests_above_the_limit_close_their_connection() {
         let mut client = Client::new(1);
         let most = i32::try_from(REQUEST_BYTES_MAX).unwrap();
         let is_closed = [most, most + 1].map(|size| {

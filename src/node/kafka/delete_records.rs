@@ -13,7 +13,7 @@ use super::brokers::refuse_led_elsewhere;
 use super::errors::code_of;
 use super::form::Kept;
 use super::respond;
-use super::topics::asked_topic;
+use super::topics::requested_topic;
 use super::topics::{PartRefused, Topic, Topics};
 use super::{Asked, Closing};
 use crate::data::partition_tasks::{PartitionTask, TaskDone, TaskResult};
@@ -31,7 +31,7 @@ pub(super) fn kafka_delete_records(
 ) -> Result<Flow, Closing> {
     let request: DeleteRecordsRequest<'_> = asked.decode()?;
     let of = |topic: &DeleteRecordsTopic<'_>| {
-        asked_topic(
+        requested_topic(
             host.authorizer(),
             asked,
             topic.name,

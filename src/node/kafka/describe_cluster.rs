@@ -41,8 +41,8 @@ pub(super) fn kafka_describe_cluster(
         rack: broker.rack.clone(),
         ..Default::default()
     };
-    let is_asked = request.include_cluster_authorized_operations;
-    let operations = is_asked.then(|| sight(context.authorizer(), asked.from).cluster_operations());
+    let is_requested = request.include_cluster_authorized_operations;
+    let operations = is_requested.then(|| sight(context.authorizer(), asked.from).cluster_operations());
     let response = DescribeClusterResponse {
         endpoint_type: BROKERS,
         cluster_id: kafka_cluster_id(context.state).into(),

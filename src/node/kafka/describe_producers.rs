@@ -13,7 +13,7 @@ use super::brokers::refuse_led_elsewhere_unless;
 use super::errors::code_of;
 use super::form::Kept;
 use super::respond;
-use super::topics::asked_topic;
+use super::topics::requested_topic;
 use super::topics::{PartRefused, Topic, Topics};
 use super::{Asked, Closing};
 use crate::data::partition_tasks::{PartitionTask, ProducerTold, TaskDone, TaskResult};
@@ -32,7 +32,7 @@ pub(super) fn kafka_describe_producers(
     let mut topics = Topics::new(request.topics.iter().map(|topic| {
         let indexes = topic.partition_indexes.iter().copied();
         let indexes = indexes.filter(|&index| seen.insert((topic.name, index)));
-        asked_topic(host.authorizer(), context, topic.name, indexes.collect())
+        requested_topic(host.authorizer(), context, topic.name, indexes.collect())
     }));
     // `kafka-transactions find-hanging --broker-id` queries all replicas on a node, including followers.
     refuse_led_elsewhere_unless(&host.state, &host.kafka, context.from, &mut topics, |id| {

@@ -37,7 +37,12 @@ pub(super) fn kafka_describe_transactions(
             Err(Answer::Described(Vec::new()))
         });
     }
-    Ok(host.ask_transactions(context.from, context.keep(Kept::DescribeTransactions(kept)), requests, None))
+    Ok(host.send_transaction_requests(
+        context.from,
+        context.keep(Kept::DescribeTransactions(kept)),
+        requests,
+        None,
+    ))
 }
 
 /// Builds the response. An empty description means that the client is not authorized for that id.

@@ -117,7 +117,7 @@ pub(super) fn kafka_elect_leaders(
         change,
         until: asked.now.mono + timeout.min(ELECTED_WITHIN),
     });
-    host.ask_to_give_way(&partitions);
+    host.request_preferred_leaders(&partitions);
     Ok(Flow::Next)
 }
 

@@ -21,8 +21,8 @@ use super::nearest::Server;
 use super::nearest::choose_servers;
 use super::nearest::is_near;
 use super::respond;
-use super::topics::asked_topic;
-use super::topics::asked_topic_id;
+use super::topics::requested_topic;
+use super::topics::requested_topic_by_id;
 use super::topics::{PartRefused, Topic, Topics};
 use super::{Asked, Closing};
 use crate::data::{FetchPart, FetchRequest, FetchedPart};
@@ -63,9 +63,9 @@ pub(super) fn kafka_fetch(
     let of = |topic: &FetchTopic<'_>| {
         let partitions = topic.partitions.iter().map(|part| part.partition).collect();
         if context.header.version >= VERSION_WITH_IDS {
-            asked_topic_id(host.authorizer(), context, topic.topic_id, partitions)
+            requested_topic_by_id(host.authorizer(), context, topic.topic_id, partitions)
         } else {
-            asked_topic(host.authorizer(), context, topic.topic, partitions)
+            requested_topic(host.authorizer(), context, topic.topic, partitions)
         }
     };
     let mut topics = Topics::new(request.topics.iter().map(of));

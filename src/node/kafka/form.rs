@@ -120,7 +120,7 @@ impl Form {
     }
 
     /// Takes the saved request state, leaving none.
-    pub(super) fn take_kept(&mut self) -> Kept {
+    pub(super) fn take_saved_request(&mut self) -> Kept {
         core::mem::replace(&mut self.kept, Kept::Nothing)
     }
 
@@ -167,7 +167,7 @@ pub(crate) fn answer_kafka_reports(
     mut form: Form,
     reports: ShardReports,
 ) {
-    match form.take_kept() {
+    match form.take_saved_request() {
         Kept::LogDirs(wanted) => {
             answer_sizes(host, key, (form.version, form.correlation_id), wanted, reports.sizes);
         }

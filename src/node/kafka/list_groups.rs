@@ -60,7 +60,7 @@ impl Form {
 
     /// Encodes the response once all groups have been listed or the listing has failed.
     pub(crate) fn listing(mut self, result: Result<(), GroupError>) -> Vec<Segment> {
-        let groups = match self.take_kept() {
+        let groups = match self.take_saved_request() {
             Kept::ListGroups(Filter { told, .. }) if result.is_ok() => Elements::Written(told),
             _ => Elements::default(),
         };

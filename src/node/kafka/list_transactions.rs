@@ -60,7 +60,7 @@ pub(super) fn kafka_list_transactions(
         pattern,
     };
     let requests = host.state.address_all(Reach::Node, filter.open_for_ms.is_some());
-    Ok(host.ask_transactions(
+    Ok(host.send_transaction_requests(
         context.from,
         context.keep(Kept::ListTransactions(Box::new(filter))),
         requests,

@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn tools_are_not_told_either_that_a_topic_is_missing_which_others_may_know() {
+    fn admin_requests_do_not_report_a_topic_missing_that_other_nodes_may_know() {
         let mut client = client_without_controller();
         // A lease says nothing of topics that were created.
         grant_lease(client.node.shard_mut(0));
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn who_reads_all_topics_is_not_told_that_there_are_none_before_that_is_known() {
+    fn all_topics_request_gets_no_empty_list_before_metadata_is_known() {
         let mut host = one_of_three();
         let members = [1, 2, 3].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
         host.state.catalog.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn who_asks_for_all_topics_waits_until_they_are_known_and_not_for_ever() {
+    fn all_topics_request_waits_for_metadata_but_not_forever() {
         let mut client = Client::new(1);
         let this = Introduction { node: NodeId(1), ..Introduction::default() };
         client.node = TestNode::new(1, |host| {

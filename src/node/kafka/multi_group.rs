@@ -84,11 +84,11 @@ pub(super) fn kafka_ask_about_groups(
         told: Written::new(asked.header.api, asked.header.version),
     };
     let form = asked.keep(Kept::SeveralGroups(Box::new(groups)));
-    Ok(host.ask_about_groups(asked.now, asked.from, form, effects))
+    Ok(host.begin_multi_group_request(asked.now, asked.from, form, effects))
 }
 
 impl SeveralGroups {
-    fn next_question(&mut self) -> Option<Request> {
+    fn next_request(&mut self) -> Option<Request> {
         loop {
             let (position, group) = self.groups.next()?;
             let request = match &mut self.wish {
@@ -144,12 +144,12 @@ impl Form {
     }
 
     /// Returns the coordinator request for the next group, if any.
-    pub(crate) fn next_group_question(&mut self) -> Option<Request> {
-        self.several_groups().next_question()
+    pub(crate) fn next_group_request(&mut self) -> Option<Request> {
+        self.several_groups().next_request()
     }
 
     /// Returns an error if the client is not authorized for this coordinator request.
-    pub(crate) fn refuse_group_question(
+    pub(crate) fn reject_group_request(
         &self,
         authorizer: Authorizer<'_>,
         request: &Request,
@@ -168,7 +168,7 @@ impl Form {
 
     /// Encodes the response once all groups have been added.
     pub(crate) fn told_of_groups(mut self) -> Vec<Segment> {
-        let Kept::SeveralGroups(groups) = self.take_kept() else {
+        let Kept::SeveralGroups(groups) = self.take_saved_request() else {
             unreachable!("only those are told of one by one")
         };
         let SeveralGroups { wish, told: encoded, .. } = *groups;

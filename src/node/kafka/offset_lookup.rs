@@ -16,7 +16,7 @@ use ringmain_wire::kafka::ErrorCode as KafkaError;
 
 use super::brokers::led_by_other;
 use super::form::Kept;
-use super::topics::asked_topic;
+use super::topics::requested_topic;
 use super::topics::{NO_TOPIC, Seen, Topics};
 use super::{Asked, Closing};
 use crate::data::{OffsetWanted, Position};
@@ -109,7 +109,7 @@ impl Sought {
             } else if let Some((name, places)) = self.left.next() {
                 left.spend(TOPIC_STEPS);
                 let indexes = places.iter().map(|place| place.partition).collect();
-                let topic = asked_topic(authorizer, context, name, indexes);
+                let topic = requested_topic(authorizer, context, name, indexes);
                 if let Some(seen) = &mut self.seen {
                     seen.begin(&topic);
                 }

@@ -18,7 +18,7 @@ use super::chunked_produce::produce_portions;
 use super::errors::code_of;
 use super::form::Kept;
 use super::respond;
-use super::topics::asked_topic;
+use super::topics::requested_topic;
 use super::topics::{PartRefused, Topic, Topics};
 use super::transactions::ID_DENIED;
 use super::transactions::check_versions;
@@ -53,7 +53,7 @@ pub(super) fn kafka_produce(
         check_versions(&host.state, &host.clients, context)?;
     }
     let of = |topic: &TopicProduceData<'_>| {
-        asked_topic(
+        requested_topic(
             host.authorizer(),
             context,
             topic.name,

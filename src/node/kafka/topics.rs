@@ -232,7 +232,7 @@ impl Seen {
 }
 
 /// Resolves and authorizes a topic that a request identifies by name.
-pub(super) fn asked_topic(
+pub(super) fn requested_topic(
     authorizer: Authorizer<'_>,
     asked: &Asked<'_>,
     name: impl Into<String>,
@@ -245,7 +245,7 @@ pub(super) fn asked_topic(
 }
 
 /// Resolves and authorizes a topic that a request identifies by id.
-pub(super) fn asked_topic_id(
+pub(super) fn requested_topic_by_id(
     authorizer: Authorizer<'_>,
     asked: &Asked<'_>,
     id: TopicId,

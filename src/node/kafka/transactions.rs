@@ -51,7 +51,7 @@ pub(super) fn kafka_ask_transaction(
     kept: Kept,
     routed: Addressed,
 ) -> Flow {
-    host.ask_transactions(context.from, context.keep(kept), vec![routed], None)
+    host.send_transaction_requests(context.from, context.keep(kept), vec![routed], None)
 }
 
 /// Returns the Kafka error code that makes a client react correctly to a coordinator's response.

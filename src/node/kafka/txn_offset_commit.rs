@@ -72,7 +72,7 @@ pub(super) fn kafka_txn_offset_commit(
         host.address_group(Reach::Cluster, (request.transactional_id, holder), request.group_id, only_checks);
     let then =
         OffsetsToCommit { holder, commit: CommitOffsets { from, retention: None, offsets }, original: None };
-    Ok(host.ask_transactions(
+    Ok(host.send_transaction_requests(
         context.from,
         context.keep(Kept::TxnOffsetCommit(named)),
         vec![routed],

@@ -64,7 +64,12 @@ pub(super) fn kafka_write_txn_markers(
         }
         markers.push((wanted.producer_id, topics));
     }
-    Ok(host.ask_transactions(context.from, context.keep(Kept::Markers(markers)), leader_requests, None))
+    Ok(host.send_transaction_requests(
+        context.from,
+        context.keep(Kept::Markers(markers)),
+        leader_requests,
+        None,
+    ))
 }
 
 pub(super) fn response<'a>(markers: &'a Markers, answers: &[Answer]) -> WriteTxnMarkersResponse<'a> {

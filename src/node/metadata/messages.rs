@@ -14,7 +14,7 @@ use crate::cluster::relay::RelayPost;
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::outbox::Letter;
-use crate::host::peers::Asking;
+use crate::host::peers::RequestKind;
 
 /// One message in an envelope between shards. Messages are handled in the order in which they were sent, so a shard that receives a
 /// decision has already applied the changes before it.
@@ -93,7 +93,7 @@ impl ShardHost {
                     changes.iter().for_each(|(at, change)| self.apply_late(change, *at, effects));
                 }
                 MetadataPost::Decided { request, decision } => {
-                    self.peers.handle_over(from, Asking::Request);
+                    self.peers.handle_over(from, RequestKind::Request);
                     self.handle_decided(request, decision, effects);
                 }
                 MetadataPost::Forgo => self.state.abandon_lost_replicas(),

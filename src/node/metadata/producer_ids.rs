@@ -10,7 +10,7 @@ use ringmain_wire::ids::{ProducerId, ShardId};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
-use crate::host::peers::Asking;
+use crate::host::peers::RequestKind;
 use crate::host::reply::{Form, Reply};
 use crate::host::requester::Requester;
 use crate::host::requests::Waiting;
@@ -39,15 +39,15 @@ impl ShardHost {
         let needs_block =
             self.metadata_work.producer_ids.left.is_empty() && !self.metadata_work.producer_ids.asked;
         let is_elsewhere = self.state.identity.shard != ShardId(0);
-        if needs_block && is_elsewhere && !self.peers.has_room(ShardId(0), Asking::Request) {
-            self.peers.stall(ShardId(0), Asking::Request, from.connection);
+        if needs_block && is_elsewhere && !self.peers.has_room(ShardId(0), RequestKind::Request) {
+            self.peers.stall(ShardId(0), RequestKind::Request, from.connection);
             return Flow::Wait;
         }
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         let key = connection.reserve_answer();
         self.metadata_work.producer_ids.waiting.push_back(Reply { key, form });
         if needs_block {
-            self.ask_block(effects);
+            self.request_producer_id_block(effects);
         }
         self.hand_out();
         Flow::Next
@@ -57,14 +57,14 @@ impl ShardHost {
     pub(crate) fn take_producer_id(&mut self, effects: &mut Effects<Mail>) -> Option<ProducerId> {
         let id = self.metadata_work.producer_ids.left.next().map(ProducerId);
         let has_room =
-            self.state.identity.shard == ShardId(0) || self.peers.has_room(ShardId(0), Asking::Request);
+            self.state.identity.shard == ShardId(0) || self.peers.has_room(ShardId(0), RequestKind::Request);
         if id.is_none() && !self.metadata_work.producer_ids.asked && has_room {
-            self.ask_block(effects);
+            self.request_producer_id_block(effects);
         }
         id
     }
 
-    fn ask_block(&mut self, effects: &mut Effects<Mail>) {
+    fn request_producer_id_block(&mut self, effects: &mut Effects<Mail>) {
         self.metadata_work.producer_ids.asked = true;
         let number = self.requests.insert(Waiting::ProducerIds);
         self.send_command(number, Command::ProducerIds { count: BLOCK }, effects);
@@ -79,7 +79,7 @@ impl ShardHost {
                 self.hand_out();
                 if !self.metadata_work.producer_ids.waiting.is_empty() {
                     // The response that delivered this block has freed the capacity for another request.
-                    self.ask_block(effects);
+                    self.request_producer_id_block(effects);
                 }
             }
             Ok(other) => unreachable!("asked for producer ids, got {other:?}"),

@@ -22,7 +22,7 @@ use crate::host::audit::{Outcome, PendingChange};
 use crate::host::components::ShardState;
 use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, RequestNumber};
-use crate::host::peers::Asking;
+use crate::host::peers::RequestKind;
 use crate::host::permissions::internal_topics::refuse_command;
 use crate::host::reply::{Form, Reply};
 use crate::host::requester::Requester;
@@ -54,8 +54,8 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) -> Flow {
         let is_elsewhere = self.state.identity.shard != ShardId(0) && !commands.is_empty();
-        if is_elsewhere && !self.peers.has_room(ShardId(0), Asking::Request) {
-            self.peers.stall(ShardId(0), Asking::Request, from.connection);
+        if is_elsewhere && !self.peers.has_room(ShardId(0), RequestKind::Request) {
+            self.peers.stall(ShardId(0), RequestKind::Request, from.connection);
             return Flow::Wait;
         }
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
@@ -227,7 +227,7 @@ impl ShardHost {
         if here == ShardId(0) {
             self.state.handle_command(Origin { shard: here, request: number }, command);
         } else {
-            self.peers.handle_asked(ShardId(0), Asking::Request);
+            self.peers.handle_asked(ShardId(0), RequestKind::Request);
             effects.push(Effect::Mail { to: ShardId(0), mail: Mail::Command { request: number, command } });
         }
     }

@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kafka_request_waits_for_a_node_that_starts_and_is_hung_up_on_later() {
+    fn kafka_request_waits_for_a_starting_node_and_is_disconnected_later() {
         let list = ListGroupsRequest::default().encode(7, "test", 4).into_bytes();
         for catches_up in [true, false] {
             let mut node = started(|| Logins::new(Demand::Optional, &[7; 32]));

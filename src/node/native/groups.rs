@@ -23,7 +23,7 @@ use ringmain_wire::native::transactions::TransactionErrorCode;
 use ringmain_wire::peer::EnrolledCommit;
 
 use super::Form;
-use super::permissions::may_ask_group;
+use super::permissions::authorize_group_request;
 use super::refuse_body;
 use crate::groups::Original;
 use crate::host::ShardHost;
@@ -47,7 +47,7 @@ pub(super) fn native_groups(
             return Flow::Next;
         }
     };
-    if !may_ask_group(&mut host.context(), from, frame, &ask) {
+    if !authorize_group_request(&mut host.context(), from, frame, &ask) {
         return Flow::Next;
     }
     let form = Form::of(frame);

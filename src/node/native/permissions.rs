@@ -23,7 +23,7 @@ use crate::host::requester::Requester;
 use crate::host::views::{Authorizer, RequestContext};
 
 /// Whether a client may use this API at all. If not, responds with an error.
-pub(super) fn may_ask(
+pub(super) fn may_request(
     context: &mut RequestContext<'_>,
     from: &Requester,
     frame: &Frame<'_>,
@@ -74,7 +74,7 @@ pub(super) fn refuse_permission(clients: &mut Clients, from: &Requester, frame: 
 }
 
 /// Whether a client may make this request for a group and the topics that it names. If not, responds with an error.
-pub(super) fn may_ask_group(
+pub(super) fn authorize_group_request(
     context: &mut RequestContext<'_>,
     from: &Requester,
     frame: &Frame<'_>,

@@ -18,8 +18,8 @@ use ringmain_wire::native::transactions::{
 use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionWish as Wish};
 
 use super::decode;
+use super::permissions::authorize_group_request;
 use super::permissions::may;
-use super::permissions::may_ask_group;
 use super::permissions::refuse_permission;
 use super::refuse;
 use super::{Form, groups};
@@ -73,7 +73,7 @@ pub(super) fn native_list_transactions(host: &mut ShardHost, from: &Requester, f
     };
     match id {
         Some(id) => native_wish(host, from, frame, &id, Wish::Describe),
-        None => host.ask_transactions(
+        None => host.send_transaction_requests(
             from,
             Form::of(frame).into(),
             host.state.address_all(Reach::Cluster, only_open),
@@ -88,7 +88,7 @@ fn native_wish(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>, id: &s
         return Flow::Next;
     }
     let request = host.address(Reach::Cluster, id, action);
-    host.ask_transactions(from, Form::of(frame).into(), vec![request], None)
+    host.send_transaction_requests(from, Form::of(frame).into(), vec![request], None)
 }
 
 pub(super) fn native_produce_in_transaction(
@@ -123,7 +123,7 @@ pub(super) fn native_produce_in_transaction(
         push_back(host, now, from.connection, partition, frame.payload.len());
     }
     host.charge_produced(now, from.connection, frame.body.len() + frame.payload.len());
-    host.ask_transactions(from, Form::of(frame).into(), vec![request], None)
+    host.send_transaction_requests(from, Form::of(frame).into(), vec![request], None)
 }
 
 pub(super) fn native_commit_in_transaction(
@@ -138,12 +138,12 @@ pub(super) fn native_commit_in_transaction(
     let original = host.state.cluster.is_some().then(|| commit.clone());
     let commit = groups::commit(commit);
     if !may(&mut host.context(), from, frame, Operation::Write, Resource::transactional_id(&id))
-        || !may_ask_group(&mut host.context(), from, frame, &Request::Commit(commit.clone()))
+        || !authorize_group_request(&mut host.context(), from, frame, &Request::Commit(commit.clone()))
     {
         return Flow::Next;
     }
     let request = host.address_group(Reach::Cluster, (&id, holder), &commit.from.group, false);
-    host.ask_transactions(
+    host.send_transaction_requests(
         from,
         Form::of(frame).into(),
         vec![request],

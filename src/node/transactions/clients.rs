@@ -36,7 +36,7 @@ pub(crate) type Addressed = Result<Errand, Answer>;
 
 /// A request of a client of this shard.
 #[derive(Debug)]
-pub(crate) struct Asking {
+pub(crate) struct RequestKind {
     reply: Reply,
     /// The responses, in the order of the leader requests.
     answers: Vec<Answer>,
@@ -119,7 +119,7 @@ impl ShardHost {
 
     /// Sends leader requests for a client of this shard, which gets its response once all have completed. With `then`, there is a single
     /// request, which checks that the group belongs to the transaction; if it does, the group's coordinator responds.
-    pub(crate) fn ask_transactions(
+    pub(crate) fn send_transaction_requests(
         &mut self,
         from: &Requester,
         form: Form,
@@ -147,7 +147,7 @@ impl ShardHost {
             let change = PendingChange::begin(self, from, || describe_commit(&offsets.commit));
             Box::new((offsets, change))
         };
-        let asking = Asking {
+        let asking = RequestKind {
             reply,
             answers: vec![Code::Unavailable.into(); missing],
             changes: addressed_requests.iter().map(change).collect(),
@@ -178,7 +178,7 @@ impl ShardHost {
         asking.answers[position] = answer;
         asking.missing -= 1;
         if asking.missing == 0
-            && let Some(Waiting::Transactions(Asking { reply, answers, then, .. })) =
+            && let Some(Waiting::Transactions(RequestKind { reply, answers, then, .. })) =
                 self.requests.remove(number)
         {
             match (then, &answers[..]) {
@@ -213,7 +213,7 @@ impl ShardHost {
             _ => None,
         };
         let request = groups::Request::CommitInTransaction(groups::Enrolment { holder, enrolled }, commit);
-        self.ask_group_for(now, reply, request, original, change, effects);
+        self.send_group_request_for(now, reply, request, original, change, effects);
     }
 }
 

@@ -26,7 +26,7 @@ use crate::host::mail::Mail;
 /// The maximum size of the batches held on one shard, in bytes. Beyond it, producers are told to retry.
 const HELD_BYTES_MAX: usize = 64 << 20;
 /// The memory cost of a request to a coordinator, excluding its transactional id.
-const QUESTION_BYTES: usize = 1024;
+const REQUEST_BYTES: usize = 1024;
 
 /// The producer of transactional batches, as described by its request.
 #[derive(Clone, Debug)]
@@ -98,7 +98,7 @@ impl ShardHost {
             );
         };
         let log_start = self.state.store.partition(partition).map_or(Offset(-1), |found| found.log_start());
-        let bytes = batch.len() + if is_first { QUESTION_BYTES + 2 * sender.id.len() } else { 0 };
+        let bytes = batch.len() + if is_first { REQUEST_BYTES + 2 * sender.id.len() } else { 0 };
         if self.transactions.gates.bytes + bytes > HELD_BYTES_MAX {
             self.data.refusals.note_at_partition(now.mono, partition, batch);
             return Begun { result: Some(Err(Reason::OverBudget.into())), append_time: None, log_start };

@@ -27,7 +27,7 @@ use ringmain_wire::batch::Marker;
 use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, ShardId};
 use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionQuestion as Question};
 
-pub(crate) use self::clients::{Addressed, Asking, OffsetsToCommit};
+pub(crate) use self::clients::{Addressed, OffsetsToCommit, RequestKind};
 pub use self::gate::Sender;
 use self::gate::{GateKey, Gates};
 use self::refusals::Refusal;
@@ -192,7 +192,7 @@ impl ShardHost {
     pub(crate) fn poll_transactions(&mut self, now: Now, effects: &mut Effects<Mail>) {
         if !self.life.is_serving() && !core::mem::replace(&mut self.transactions.is_closing, true) {
             self.transactions.slots.has_moved = true;
-            self.give_up_transaction_requests(now.mono, effects);
+            self.abandon_transaction_requests(now.mono, effects);
         }
         self.poll_transaction_refusals(now.mono, effects);
         if self.transactions.deadline().is_some_and(|due| due <= now.mono) {
@@ -210,7 +210,9 @@ impl ShardHost {
     fn do_transaction_tasks(&mut self, mut now: Now, effects: &mut Effects<Mail>) {
         while let Some(task) = self.transactions.tasks.pop_front() {
             match task {
-                Task::Ask(origin, leader_request) => self.route_errand(now, origin, leader_request, effects),
+                Task::Ask(origin, leader_request) => {
+                    self.route_leader_request(now, origin, leader_request, effects)
+                }
                 Task::Answer(origin, answer) => self.route_answer(now, origin, answer, effects),
                 Task::TellGroups(origin, partition, marker) => {
                     let number = self.transactions.wait(origin);

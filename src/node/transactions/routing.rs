@@ -34,7 +34,7 @@ pub enum TransactionPost {
 
 impl ShardHost {
     /// Moves a request one hop towards its partition's leader.
-    pub(super) fn route_errand(
+    pub(super) fn route_leader_request(
         &mut self,
         now: Now,
         origin: Origin,
@@ -63,12 +63,12 @@ impl ShardHost {
                 Question::Mark(marker) => self.write_marker(now, origin, partition, marker),
                 Question::Append(id) => self.append_for(now, origin, partition, &id, &leader_request.batch),
             },
-            (Ok(Some(peer)), Reach::Cluster) => self.send_errand(now, origin, peer, leader_request),
+            (Ok(Some(peer)), Reach::Cluster) => self.send_leader_request(now, origin, peer, leader_request),
             _ => self.transactions.answer(origin, Code::NotLeader),
         }
     }
 
-    fn send_errand(&mut self, now: Now, origin: Origin, peer: Peer, leader_request: Errand) {
+    fn send_leader_request(&mut self, now: Now, origin: Origin, peer: Peer, leader_request: Errand) {
         let (Some(cluster), Some(links)) = (&mut self.state.cluster, &mut self.state.links) else {
             return self.transactions.answer(origin, Code::NotLeader);
         };
@@ -149,7 +149,7 @@ impl ShardHost {
     }
 
     /// Handles a request from another node. It is not forwarded again, because that node knows the leader better, or soon will.
-    pub(crate) fn handle_transaction_asked(&mut self, from: Peer, frame: &PeerFrame<'_>) {
+    pub(crate) fn handle_peer_transaction_request(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(AskTransaction { request, partition, question }) = frame::decode(frame.body) else { return };
         let leader_request =
             Errand { partition, reach: Reach::Node, question, batch: frame.keep(frame.payload) };

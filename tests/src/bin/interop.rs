@@ -91,7 +91,7 @@ fn main() -> ExitCode {
             eprintln!("cannot be bound to the run's life: {error}");
             return ExitCode::FAILURE;
         }
-        if let Err(error) = container::enter_if_told() {
+        if let Err(error) = container::enter_if_requested() {
             eprintln!("cannot run as in a container: {error}");
             return ExitCode::FAILURE;
         }

@@ -19,7 +19,7 @@ pub fn be_node() -> Option<ExitCode> {
         eprintln!("cannot be bound to the run's life: {error}");
         return Some(ExitCode::FAILURE);
     }
-    if let Err(error) = container::enter_if_told() {
+    if let Err(error) = container::enter_if_requested() {
         eprintln!("cannot run as in a container: {error}");
         return Some(ExitCode::FAILURE);
     }

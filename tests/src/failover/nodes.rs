@@ -226,7 +226,7 @@ impl Nodes {
         command.envs(self.programs[node].iter().map(|program| (OTHER_BUILD, program)));
         // Older builds need io_uring.
         if self.are_mixed && node == NODES - 1 && self.programs[node].is_none() {
-            container::tell_to_enter(&mut command);
+            container::request_container(&mut command);
         }
         command
     }
@@ -451,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nodes_have_stored_is_kept_where_somebody_wants_it() {
+    fn node_data_is_kept_on_request() {
         let mut nodes = Nodes::new(None).unwrap();
         for node in 0..NODES {
             std::fs::create_dir(nodes.data(node)).unwrap();

@@ -130,7 +130,7 @@ impl Ours {
         serve.args(["--shards", "2", "--native", "127.0.0.1:0", "--http", "off"]);
         serve.args(["--kafka", &self.kafka.to_string()]).args(&self.arguments);
         if self.starts % 2 == 1 {
-            container::tell_to_enter(&mut serve);
+            container::request_container(&mut serve);
         }
         self.starts += 1;
         let broker = Broker::start_command(&mut serve, &self.directory.path().join("log"))?;

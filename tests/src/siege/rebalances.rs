@@ -108,7 +108,7 @@ fn rebalance_on(groups: &mut [Group], time: Duration) -> Result<Latencies, Siege
 
 /// All groups at once go to their next generation, and every member gets its assignment.
 fn rebalance(groups: &mut [Group], round: u64) -> Result<(), SiegeError> {
-    groups.iter_mut().try_for_each(|group| group.ask_to_join(round))?;
+    groups.iter_mut().try_for_each(|group| group.request_to_join(round))?;
     groups.iter_mut().try_for_each(Group::join_and_assign)?;
     groups.iter_mut().try_for_each(Group::take_assignments)
 }
@@ -135,7 +135,7 @@ impl Group {
     }
 
     /// Each member says something new about itself, which takes a new generation.
-    fn ask_to_join(&mut self, round: u64) -> Result<(), SiegeError> {
+    fn request_to_join(&mut self, round: u64) -> Result<(), SiegeError> {
         for member in &mut self.members {
             let request = join(&self.name, &member.id, round);
             member.ask(Api::JoinGroup, &request)?;

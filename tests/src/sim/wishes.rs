@@ -225,7 +225,7 @@ impl World {
             let Ok(Some(topic)) = client.core.topic(name) else { continue };
             for partition in (0..topic.partitions()).map(PartitionIndex) {
                 let client = &mut self.clients[index];
-                let is_asked = client
+                let is_requested = client
                     .questions
                     .values()
                     .any(|question| matches!(question, Question::Begin(asked, of) if (*asked, *of) == (name, partition)));
@@ -233,7 +233,7 @@ impl World {
                     .reading
                     .get(&(Arc::clone(&topic.name), partition))
                     .is_some_and(|reading| reading.partition.topic == topic.id);
-                if !is_asked && !is_read {
+                if !is_requested && !is_read {
                     let request = Request::ListOffsets {
                         topic: name.to_owned(),
                         partition,

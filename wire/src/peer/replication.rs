@@ -93,7 +93,7 @@ pub enum ReplicationMessage {
         round: u32,
     },
     /// Requests a vote.
-    AskVote {
+    RequestVote {
         /// The end of the candidate's log.
         position: LogPosition,
         /// False for a pre-vote.

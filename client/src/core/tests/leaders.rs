@@ -197,7 +197,7 @@ fn connections_that_cannot_be_made_do_not_each_ask_for_all_leaders() {
         world.core.assign(consumer, &topic, PartitionIndex(0), Offset(1)).unwrap();
     }
     world.advance(MS * 60_000);
-    let asked = world.broker.leaders_told;
+    let asked = world.broker.leaders_requests;
     assert!(asked < 60, "{asked} times in a minute");
 }
 

@@ -35,7 +35,7 @@ impl Client {
     pub async fn list_groups(&self, prefix: &str) -> Result<Vec<GroupListing>, ClientError> {
         let request = ListGroupsRequest { prefix: prefix.to_owned() };
         let error = |response: &ListGroupsResponse| response.error;
-        Ok(self.ask_with_retries("", Api::ListGroups, request, error).await?.groups)
+        Ok(self.request_with_retries("", Api::ListGroups, request, error).await?.groups)
     }
 
     /// Describes a group with its members and its most recent rebalances.
@@ -44,7 +44,7 @@ impl Client {
     /// As above.
     pub async fn describe_group(&self, group: &str) -> Result<DescribeGroupResponse, ClientError> {
         let request = DescribeGroupRequest { group: group.to_owned() };
-        self.ask_with_retries(group, Api::DescribeGroup, request, |response: &DescribeGroupResponse| {
+        self.request_with_retries(group, Api::DescribeGroup, request, |response: &DescribeGroupResponse| {
             response.error
         })
         .await
@@ -56,7 +56,7 @@ impl Client {
     /// As above.
     pub async fn delete_group(&self, group: &str) -> Result<(), ClientError> {
         let request = DeleteGroupRequest { group: group.to_owned() };
-        self.ask_with_retries(group, Api::DeleteGroup, request, |response: &GroupResponse| response.error)
+        self.request_with_retries(group, Api::DeleteGroup, request, |response: &GroupResponse| response.error)
             .await
             .map(drop)
     }
@@ -68,7 +68,7 @@ impl Client {
     pub async fn committed_offsets(&self, group: &str) -> Result<Vec<GroupOffset>, ClientError> {
         let request = CommittedOffsetsRequest { group: group.to_owned(), partitions: None };
         let error = |response: &CommittedOffsetsResponse| response.error;
-        Ok(self.ask_with_retries(group, Api::CommittedOffsets, request, error).await?.offsets)
+        Ok(self.request_with_retries(group, Api::CommittedOffsets, request, error).await?.offsets)
     }
 
     /// Returns the committed offsets of the given partitions, for a caller that resumes from them; -1 if none was committed. The offsets of
@@ -83,7 +83,7 @@ impl Client {
     ) -> Result<Vec<GroupOffset>, ClientError> {
         let request = CommittedOffsetsRequest { group: group.to_owned(), partitions: Some(partitions) };
         let error = |response: &CommittedOffsetsResponse| response.error;
-        Ok(self.ask_with_retries(group, Api::CommittedOffsets, request, error).await?.offsets)
+        Ok(self.request_with_retries(group, Api::CommittedOffsets, request, error).await?.offsets)
     }
 
     /// Commits offsets for a group without members, creating the group if it does not exist.
@@ -93,7 +93,7 @@ impl Client {
     pub async fn commit_offsets(&self, group: &str, offsets: Vec<GroupOffset>) -> Result<(), ClientError> {
         let from = GroupCaller { group: group.to_owned(), generation: -1, ..GroupCaller::default() };
         let request = CommitOffsetsRequest { from, offsets };
-        self.ask_with_retries(group, Api::CommitOffsets, request, first_error).await.map(drop)
+        self.request_with_retries(group, Api::CommitOffsets, request, first_error).await.map(drop)
     }
 
     /// Deletes the offsets of partitions that no member reads.
@@ -106,11 +106,11 @@ impl Client {
         partitions: Vec<GroupPartition>,
     ) -> Result<(), ClientError> {
         let request = DeleteOffsetsRequest { group: group.to_owned(), partitions };
-        self.ask_with_retries(group, Api::DeleteOffsets, request, first_error).await.map(drop)
+        self.request_with_retries(group, Api::DeleteOffsets, request, first_error).await.map(drop)
     }
 
     /// Retries a request until a coordinator responds, or the request timeout or the group patience expires.
-    async fn ask_with_retries<Q, A>(
+    async fn request_with_retries<Q, A>(
         &self,
         group: &str,
         api: Api,
@@ -144,7 +144,7 @@ impl Client {
     }
 
     /// Sends a request as a member.
-    pub(super) async fn ask_member<Q, A>(
+    pub(super) async fn request_as_member<Q, A>(
         &self,
         member: ConsumerKey,
         api: Api,

@@ -62,7 +62,7 @@ impl Attending {
                 Task::Join(request) => {
                     let timeout = self.config.terms.rebalance_timeout + self.client.shared().request_timeout;
                     let pending =
-                        self.client.ask_member(self.consumer.key(), Api::JoinGroup, request, timeout);
+                        self.client.request_as_member(self.consumer.key(), Api::JoinGroup, request, timeout);
                     tokio::select! {
                         joined = pending => self.tell(|member, now| member.handle_joined(now, joined)),
                         () = self.attend_aside() => None,
@@ -89,7 +89,7 @@ impl Attending {
                 Task::Sync(request) => {
                     let timeout = self.config.terms.rebalance_timeout + self.client.shared().request_timeout;
                     let synced =
-                        self.client.ask_member(self.consumer.key(), Api::SyncGroup, request, timeout);
+                        self.client.request_as_member(self.consumer.key(), Api::SyncGroup, request, timeout);
                     tokio::select! {
                         synced = synced => self.take_share(synced),
                         () = self.attend_aside() => None,
@@ -119,7 +119,7 @@ impl Attending {
                     let timeout = self.config.terms.session_timeout / 2;
                     let response = self
                         .client
-                        .ask_member(self.consumer.key(), Api::GroupHeartbeat, request, timeout)
+                        .request_as_member(self.consumer.key(), Api::GroupHeartbeat, request, timeout)
                         .await;
                     self.tell(|member, now| member.handle_heartbeat(now, response));
                 }

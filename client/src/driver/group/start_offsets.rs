@@ -172,7 +172,7 @@ async fn committed(
     let request = CommittedOffsetsRequest { group: group.clone(), partitions: Some(requested.collect()) };
     let (key, timeout) = (attending.consumer.key(), attending.client.shared().request_timeout);
     let response: CommittedOffsetsResponse =
-        attending.client.ask_member(key, Api::CommittedOffsets, request, timeout).await?;
+        attending.client.request_as_member(key, Api::CommittedOffsets, request, timeout).await?;
     if response.error != 0 {
         let code = GroupErrorCode::from_number(response.error).unwrap_or(GroupErrorCode::Unavailable);
         return Err(ClientError::Group { group, code });

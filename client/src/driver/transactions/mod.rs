@@ -126,7 +126,7 @@ impl TransactionalProducer {
     }
 
     async fn commit(&mut self) -> Result<(), ClientError> {
-        let mut was_asked = std::mem::replace(&mut self.standing, Standing::InDoubt) == Standing::InDoubt;
+        let mut was_requested = std::mem::replace(&mut self.standing, Standing::InDoubt) == Standing::InDoubt;
         let mut attempts = self.line.attempts();
         let refusal = loop {
             match self.line.end(self.holder, true, attempts.timeout()).await {
@@ -137,14 +137,14 @@ impl TransactionalProducer {
                 Err(error) if error.fault() == Fault::Caller && error != ClientError::Closed => break error,
                 Err(error) => attempts.after(error).await.map_err(|cause| self.unknown(cause))?,
             }
-            was_asked = true;
+            was_requested = true;
         };
-        if !was_asked {
+        if !was_requested {
             self.standing = Standing::Uncommitted;
         }
         // An earlier attempt may have been executed before another producer took the ID. A successful abort proves that none was.
         match self.abort().await {
-            Err(cause) if was_asked => Err(self.unknown(cause)),
+            Err(cause) if was_requested => Err(self.unknown(cause)),
             _ => Err(refusal),
         }
     }

@@ -406,8 +406,9 @@ impl Node {
         loop {
             let wanted = TimeWanted { timestamp, behind, decompressed_bytes_max: 1 << 20 };
             let mut effects: Effects<()> = Vec::new();
-            let is_asked = self.store.find_timestamp_in_segment(Ticket(0), id, wanted, &mut effects).unwrap();
-            if !is_asked {
+            let is_requested =
+                self.store.find_timestamp_in_segment(Ticket(0), id, wanted, &mut effects).unwrap();
+            if !is_requested {
                 return self.store.partition(id).unwrap().find_timestamp(timestamp, 1 << 20);
             }
             self.carry(effects);
@@ -537,7 +538,7 @@ impl Node {
 
     fn turn(&mut self) {
         let mut effects: Effects<()> = Vec::new();
-        self.store.answer_held_up(self.now.mono);
+        self.store.time_out_stalled_requests(self.now.mono);
         self.store.finish_turn(self.now, &mut effects);
         self.carry(effects);
         while let Some(Completion { ticket, result }) = self.store.poll_completion() {

@@ -225,7 +225,7 @@ fn a_start_that_finds_about_as_much_as_its_log_holds_goes_on_once_that_is_commit
         node.store.commit(WAITS, Offset(batches));
         let finds_room = (0..20).any(|_| {
             go_to_rest(&mut node);
-            node.store.makes_room_for_copy(WAITS, 1_000)
+            node.store.request_capacity_as_follower(WAITS, 1_000)
         });
         assert!(finds_room, "{batches} batches: {:?}", node.store.counters());
     }
@@ -285,7 +285,7 @@ fn a_copy_without_room_finds_some_once_what_it_has_is_committed() {
     node.store.commit(WAITS, end);
     let finds_room = (0..20).any(|_| {
         go_to_rest(&mut node);
-        node.store.makes_room_for_copy(WAITS, batch.len())
+        node.store.request_capacity_as_follower(WAITS, batch.len())
     });
     assert!(finds_room, "{:?}", node.store.counters());
 }

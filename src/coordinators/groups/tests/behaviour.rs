@@ -147,7 +147,7 @@ fn who_waits_is_told_when_the_node_stops_and_what_is_written_is_finished() {
 }
 
 #[test]
-fn who_speaks_of_another_generation_is_refused_and_commits_nothing() {
+fn request_with_another_generation_is_refused_and_commits_nothing() {
     let mut world = World::quick();
     let joined = world.settle_alone(consumer("a"));
     assert_eq!(world.commit(caller(&joined), 0, 7), Ok(()));

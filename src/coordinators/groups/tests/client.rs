@@ -116,7 +116,7 @@ impl Client {
             return;
         }
         self.state = match core::mem::replace(&mut self.state, State::Outside) {
-            State::Outside => self.ask_to_join(world),
+            State::Outside => self.request_to_join(world),
             State::Joining(ticket) => match world.take(ticket) {
                 None => State::Joining(ticket),
                 Some(Answer::Join(Ok(joined))) => self.sync(world, joined),
@@ -156,7 +156,7 @@ impl Client {
         Some(Caller { instance: self.join.instance.clone(), ..caller(joined) })
     }
 
-    fn ask_to_join(&mut self, world: &mut World) -> State {
+    fn request_to_join(&mut self, world: &mut World) -> State {
         let now = world.now.mono;
         if !self.is_cooperative || now >= self.heard + self.join.session_timeout {
             self.has.clear();

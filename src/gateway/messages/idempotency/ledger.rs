@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_begun_is_sent_again_as_it_was() {
+    fn started_request_is_resent_unchanged() {
         let mut ledger = Ledger::default();
         ledger.learn(5, key("a"), begun(5), None);
         assert_eq!(ledger.claim(6, &key("a"), 7), Claim::Again(begun(5)));

@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_late_with_a_key_is_told_where_the_records_are() {
+    fn late_request_with_a_key_gets_the_location_of_the_records() {
         let stand = Stand::start();
         stand.runtime.block_on(async {
             let client = stand.app.node.broker.client().await.unwrap();

@@ -90,7 +90,7 @@ impl ShardHost {
                     let change = LayoutChange::Admit { node, disk, site, at: now.wall };
                     self.send_command(number, Command::Layout(change), effects);
                 }
-                Err(refused) => self.state.turn_applicant_down(connection, refused, effects),
+                Err(refused) => self.state.reject_join_request(connection, refused, effects),
             }
         }
     }
@@ -189,11 +189,11 @@ impl ShardState {
             (Some(member), _) => self.admit_node(connection, member.node, effects),
             (None, Ok(_)) => {
                 let words = "the node that was asked has yet to hear what was decided".to_owned();
-                self.turn_applicant_down(connection, (Reason::NotYet, words), effects);
+                self.reject_join_request(connection, (Reason::NotYet, words), effects);
             }
             (None, Err(refusal)) => {
                 let reason = if refusal.reason.may_pass() { Reason::NotYet } else { Reason::Stranger };
-                self.turn_applicant_down(connection, (reason, refusal.message), effects);
+                self.reject_join_request(connection, (reason, refusal.message), effects);
             }
         }
     }
@@ -208,7 +208,7 @@ impl ShardState {
         links.admit(connection, &Admission { node, cluster, members }, effects);
     }
 
-    fn turn_applicant_down(
+    fn reject_join_request(
         &mut self,
         connection: ConnectionId,
         (reason, words): Refused,

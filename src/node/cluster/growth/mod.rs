@@ -192,7 +192,7 @@ impl ShardHost {
     }
 
     /// Asks the leaders of these partitions, on any node, to hand leadership to the preferred replicas.
-    pub(crate) fn ask_to_give_way(&mut self, partitions: &[PartitionId]) {
+    pub(crate) fn request_preferred_leaders(&mut self, partitions: &[PartitionId]) {
         let mut by_leader = BTreeMap::<Peer, Vec<PartitionId>>::new();
         for &id in partitions {
             let leader = match self.state.leader(id).0 {

@@ -9,7 +9,7 @@ use ringmain_wire::peer::{Hello, VERSION, VERSION_MIN};
 use super::*;
 use crate::data::Order;
 use crate::host::mail::{PRODUCES_MAX, Question, ShardReport};
-use crate::host::peers::Asking;
+use crate::host::peers::RequestKind;
 use crate::host::testing::{TestNode, config, request};
 use crate::peer::{Introduction, Kind, LinkEvent, Links, Loss, PeerAddress, encode};
 
@@ -97,7 +97,7 @@ fn who_has_gone_holds_nobody_up() {
 }
 
 #[test]
-fn who_needs_no_room_any_more_waits_anew_with_what_it_sends_next() {
+fn waiter_that_needs_no_more_capacity_requeues_with_its_next_request() {
     let mut host = ShardHost::new(config(ShardId(0), 1));
     let later = NOW + Duration::from_secs(4);
     assert!(host.data.congestion.must_wait(NOW, connection(0), demand(10), |_| false));
@@ -151,7 +151,7 @@ fn what_a_node_has_sent_on_waits_until_its_own_connection_ends() {
     hold(&mut host.data.congestion, 2, 7, 10);
 
     // It is silent for a while, and this node's connection to it is lost. It still waits for answers.
-    host.give_up_peer(now.mono, peer(2), &mut effects);
+    host.abandon_peer_requests(now.mono, peer(2), &mut effects);
     let lost = LinkEvent::Lost { peer: peer(2), loss: Loss::Closed };
     host.handle_link_event(now.mono, lost, &mut effects);
     host.poll_links(now.mono, &mut effects);
@@ -197,7 +197,7 @@ fn what_needs_no_room_overtakes_nothing_for_its_partition() {
 }
 
 #[test]
-fn who_waits_here_and_for_another_shard_does_so_once() {
+fn request_waiting_locally_and_for_another_shard_is_queued_once() {
     let mut node = TestNode::new(2, |host| host);
     let client = node.greet(0);
     // Of two partitions in a row each shard has one.
@@ -214,11 +214,11 @@ fn who_waits_here_and_for_another_shard_does_so_once() {
     let received = Event::Received { connection: client, data: Received::Lent(&produce) };
     host.handle(now, received, &mut effects);
     assert_eq!(host.data.congestion.waiting.len(), 2, "it waits here");
-    (0..PRODUCES_MAX).for_each(|_| host.peers.handle_asked(ShardId(1), Asking::Produce));
+    (0..PRODUCES_MAX).for_each(|_| host.peers.handle_asked(ShardId(1), RequestKind::Produce));
     host.resume_producers(now, &mut effects);
     assert!(host.data.congestion.waiting.is_empty(), "it waits for the other shard");
     assert!(is_busy(host));
-    host.peers.handle_over(ShardId(1), Asking::Produce);
+    host.peers.handle_over(ShardId(1), RequestKind::Produce);
     host.resume_connections(now, &mut effects);
     let is_sent_on =
         |effect: &Effect<Mail>| matches!(effect, Effect::Mail { mail: Mail::Produce { .. }, .. });

@@ -62,7 +62,7 @@ fn every_group_is_coordinated_where_the_client_is() {
 }
 
 #[test]
-fn who_asks_for_the_topic_of_groups_before_the_first_of_them_gets_it() {
+fn requesting_the_offsets_topic_before_the_first_group_returns_it() {
     let mut client = Client::new(2);
     let mut ask = |name| {
         let topic = MetadataRequestTopic { name: Some(name), ..Default::default() };

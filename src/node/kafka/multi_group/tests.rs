@@ -76,7 +76,7 @@ fn all_groups_are_listed_by_name_in_many_turns() {
 }
 
 #[test]
-fn a_client_that_asks_for_many_lists_at_once_gets_all_of_them() {
+fn client_with_many_concurrent_list_requests_gets_all_responses() {
     let mut client = node(1);
     let connection = client.connection(0);
     let sent: Vec<u8> = (0..10).flat_map(|_| frame(&ListGroupsRequest::default())).collect();
@@ -90,7 +90,7 @@ fn a_client_that_asks_for_many_lists_at_once_gets_all_of_them() {
 }
 
 #[test]
-fn members_are_heard_while_somebody_asks_about_all_groups() {
+fn members_are_served_during_a_request_for_all_groups() {
     let mut client = node(1);
     let (tool, member) = (client.connection(0), client.node.connect(0, Listener::Kafka));
     let names = names();
@@ -108,7 +108,7 @@ fn members_are_heard_while_somebody_asks_about_all_groups() {
 }
 
 #[test]
-fn what_a_client_sends_behind_a_long_request_comes_behind_all_of_it() {
+fn requests_after_a_long_request_run_only_when_it_is_complete() {
     let mut client = node(2);
     let connection = client.connection(0);
     let names = names();

@@ -34,7 +34,7 @@ impl Sample for Copies {
             ReplicationMessage::Durable { round: 3, position },
             ReplicationMessage::Lacks { round: 3, position },
             ReplicationMessage::Outdated { round: 3 },
-            ReplicationMessage::AskVote { position, is_real: true },
+            ReplicationMessage::RequestVote { position, is_real: true },
             ReplicationMessage::Voted { granted: true, is_real: false },
         ];
         let part = |word| ReplicationPart { partition: PARTITION, epoch: LeaderEpoch(7), copy: 9, word };

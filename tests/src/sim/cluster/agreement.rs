@@ -125,10 +125,10 @@ impl Agreement {
 
     /// Where a partition of the topic begins in the copy that has let go most, also if its node is gone.
     pub(super) fn start_of(&self, partition: PartitionIndex) -> Offset {
-        let is_asked = |id: &PartitionId| {
+        let is_requested = |id: &PartitionId| {
             id.index == partition && *id != PartitionId::METADATA && Some(id.topic) != self.apart
         };
-        let logs = self.logs.iter().filter(|(id, _)| is_asked(id));
+        let logs = self.logs.iter().filter(|(id, _)| is_requested(id));
         logs.map(|(_, log)| log.start).max().unwrap_or_default()
     }
 

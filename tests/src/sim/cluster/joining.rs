@@ -30,7 +30,7 @@ pub(super) enum Standing {
     Unborn,
     /// It asks when its disk does not tell it where the others are.
     Joiner,
-    Asking {
+    RequestKind {
         disk: [u8; 16],
         wire: Option<u64>,
         answer: BytesMut,
@@ -95,13 +95,13 @@ impl World {
 
     fn apply(&mut self, node: usize, disk: [u8; 16]) {
         self.nodes[node].is_off = false;
-        self.nodes[node].standing = Standing::Asking { disk, wire: None, answer: BytesMut::new() };
+        self.nodes[node].standing = Standing::RequestKind { disk, wire: None, answer: BytesMut::new() };
         self.after(0, SimEvent::Apply { node });
     }
 
     /// It gives up whom it has asked, and asks any other.
-    pub(super) fn ask_to_join(&mut self, node: usize) {
-        let Standing::Asking { wire, .. } = &mut self.nodes[node].standing else { return };
+    pub(super) fn request_to_join(&mut self, node: usize) {
+        let Standing::RequestKind { wire, .. } = &mut self.nodes[node].standing else { return };
         if let Some(wire) = wire.take() {
             self.cut(wire);
         }
@@ -115,7 +115,7 @@ impl World {
 
     pub(super) fn applicant_connected(&mut self, node: usize, made: u64) {
         let host = self.flags(node).host.unwrap_or_default();
-        let Standing::Asking { disk, wire: wire @ None, answer } = &mut self.nodes[node].standing else {
+        let Standing::RequestKind { disk, wire: wire @ None, answer } = &mut self.nodes[node].standing else {
             return self.cut(made);
         };
         *wire = Some(made);
@@ -127,7 +127,7 @@ impl World {
     }
 
     pub(super) fn applicant_received(&mut self, node: usize, bytes: &[u8]) {
-        let Standing::Asking { disk, answer, .. } = &mut self.nodes[node].standing else { return };
+        let Standing::RequestKind { disk, answer, .. } = &mut self.nodes[node].standing else { return };
         answer.extend_from_slice(bytes);
         let Ok(Some((frame, _))) = frame::split(answer, u32::MAX) else { return };
         if Kind::from_number(frame.header.api) == Some(Kind::Admitted) {

@@ -453,7 +453,7 @@ impl World {
             SimEvent::Fault => self.fault(),
             SimEvent::Aimed { fault, node } => self.hit(fault, node),
             SimEvent::Birth { node } => self.birth(node),
-            SimEvent::Apply { node } => self.ask_to_join(node),
+            SimEvent::Apply { node } => self.request_to_join(node),
             SimEvent::Change => self.change(),
             SimEvent::Transact(happening) => return self.transact(happening),
             SimEvent::Probe(happening) => return self.handle_probe(happening),

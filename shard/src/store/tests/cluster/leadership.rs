@@ -154,14 +154,14 @@ fn those_who_hear_that_their_leader_cannot_lead_do_not_stand_at_the_same_moment(
     cluster.under_way.clear();
     let (from, epoch) = (cluster.members[0].copy, cluster.members[0].replicas.epoch(ID).unwrap());
     for node in 1..NODES {
-        let body = Body::AskVote { position: Position::default(), is_real: false };
+        let body = Body::RequestVote { position: Position::default(), is_real: false };
         let message = Message { partition: ID, epoch: LeaderEpoch(epoch.get() + 1), from, body };
         let (now, member) = (cluster.now.mono, &mut cluster.members[node]);
         let mut effects: Effects<()> = Vec::new();
         member.replicas.handle_message(now, peer(0), message, &mut member.store, &mut effects);
         cluster.turn(node);
     }
-    let asks = |message: &Message| matches!(message.body, Body::AskVote { .. });
+    let asks = |message: &Message| matches!(message.body, Body::RequestVote { .. });
     let asking = cluster.under_way.iter().filter(|(_, _, message)| asks(message)).map(|(node, ..)| *node);
     assert_eq!(asking.collect::<BTreeSet<usize>>(), BTreeSet::from([1]));
 }
@@ -514,7 +514,7 @@ fn an_election_goes_on_although_somebody_who_has_less_asks_again() {
     cluster.heal();
     stand_for_other_voters(&mut cluster);
     let epoch = cluster.members[0].replicas.epoch(ID);
-    hear(&mut cluster, 1, 1, Body::AskVote { position: Position::default(), is_real: false });
+    hear(&mut cluster, 1, 1, Body::RequestVote { position: Position::default(), is_real: false });
     cluster.pass(50);
     assert_eq!(cluster.members[0].replicas.epoch(ID), epoch);
     assert!(cluster.members[0].store.partition(ID).unwrap().is_led_here(), "it waits for votes as before");
@@ -532,7 +532,7 @@ fn a_candidate_asks_for_votes_when_its_own_is_durable() {
         assert!(cluster.deliver(false), "the next one is to stand");
     }
     let asked = |cluster: &Cluster| {
-        let asks = |message: &Message| matches!(message.body, Body::AskVote { is_real: true, .. });
+        let asks = |message: &Message| matches!(message.body, Body::RequestVote { is_real: true, .. });
         cluster.under_way.iter().filter(|(_, _, message)| asks(message)).count()
     };
     assert_eq!(asked(&cluster), 0, "a crash could take its vote back, and it would give another one");

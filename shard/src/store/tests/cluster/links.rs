@@ -107,7 +107,7 @@ fn what_is_long_on_its_way_is_sent_again_only_to_who_lacks_it() {
     assert_eq!(batches_under_way(&cluster, 1), 1);
     // Its heartbeats are late too, so the other node looks for a leader.
     let epoch = LeaderEpoch(cluster.members[0].replicas.epoch(ID).unwrap().get() + 1);
-    let body = Body::AskVote { position: Position::default(), is_real: false };
+    let body = Body::RequestVote { position: Position::default(), is_real: false };
     let message = Message { partition: ID, epoch, from: cluster.members[1].copy, body };
     let (now, leader) = (cluster.now.mono, &mut cluster.members[0]);
     let mut effects: Effects<()> = Vec::new();

@@ -372,7 +372,7 @@ fn a_copy_whose_log_may_have_lost_a_vote_gives_no_other_because_it_lacks_the_beg
     let position = Position { epoch, offset: Offset(3) };
     let next = LeaderEpoch(epoch.get() + 1);
     let candidate = NODES - leader - follower;
-    tell_in(&mut cluster, next, candidate, follower, Body::AskVote { position, is_real: true });
+    tell_in(&mut cluster, next, candidate, follower, Body::RequestVote { position, is_real: true });
     let copy = |cluster: &Cluster| {
         let copy = cluster.members[follower].store.partition(ID).unwrap();
         (copy.is_damaged(), copy.vote().candidate)

@@ -40,7 +40,7 @@ fn who_follows_a_leader_votes_for_nobody_else_in_its_epoch() {
             };
             tell(&mut cluster, 0, epoch, Body::Append(append));
         }
-        tell(&mut cluster, 1, epoch, Body::AskVote { position: ahead(epoch), is_real: true });
+        tell(&mut cluster, 1, epoch, Body::RequestVote { position: ahead(epoch), is_real: true });
         let given = Vote { epoch, candidate: Some(NodeId(1)) };
         let vote = cluster.members[2].store.partition(ID).unwrap().vote();
         assert_eq!(vote == given, !has_leader, "it would wait for the one that it voted for");
@@ -57,10 +57,12 @@ fn who_votes_for_another_copy_no_longer_asks_for_votes() {
     cluster.under_way.clear();
     (0..40).for_each(|_| cluster.pass(10));
     let asks = |(from, _, message): &(usize, usize, Message)| {
-        *from == 2 && message.epoch == next && matches!(message.body, Body::AskVote { is_real: false, .. })
+        *from == 2
+            && message.epoch == next
+            && matches!(message.body, Body::RequestVote { is_real: false, .. })
     };
     assert!(cluster.under_way.iter().any(asks));
-    tell(&mut cluster, 1, epoch, Body::AskVote { position: ahead(epoch), is_real: true });
+    tell(&mut cluster, 1, epoch, Body::RequestVote { position: ahead(epoch), is_real: true });
     tell(&mut cluster, 1, next, Body::Voted { granted: true, is_real: false });
     assert_eq!(cluster.members[2].replicas.epoch(ID), Some(epoch), "it does not stand against that one");
 }

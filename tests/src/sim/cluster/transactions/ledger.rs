@@ -262,9 +262,9 @@ impl Ledger {
     }
 
     fn last_with_offsets(&self, id: usize, counts: impl Fn(&Transaction) -> bool) -> Option<u32> {
-        let is_asked =
+        let is_requested =
             |it: &Transaction| it.by.id == id && it.has_offsets && matches!(it.outcome, Some((true, _)));
-        self.transactions.iter().rposition(|it| is_asked(it) && counts(it)).map(|number| number as u32)
+        self.transactions.iter().rposition(|it| is_requested(it) && counts(it)).map(|number| number as u32)
     }
 
     pub(super) fn last_acknowledged_with_offsets(&self, id: usize) -> Option<u32> {
