@@ -8,7 +8,7 @@ use ringmain_client::{Client, ClientConfig, ClientError, Security};
 use tokio::sync::OnceCell;
 
 /// The timeout of a request to the broker.
-pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+pub(super) const RESPOND_WITHIN: Duration = Duration::from_secs(10);
 /// How long a group may lack a coordinator before the caller gets an error. Longer than an election.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -40,7 +40,7 @@ impl Broker {
         let connect = async || {
             let config = ClientConfig {
                 client_name: GATEWAY_NAME.to_owned(),
-                request_timeout: ANSWER_WITHIN,
+                request_timeout: RESPOND_WITHIN,
                 ..ClientConfig::default()
             };
             let client =

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_sends_no_more_is_answered() {
+    fn half_closed_client_gets_its_response() {
         let router = Router::new().route("/", post(take_a_while).get(take_a_while));
         converse(router, |address| async move {
             for request in [

@@ -23,7 +23,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// `GET /healthz`: the process responds.
 pub(super) async fn alive() -> Response {
-    ("application/json", r#"{"status":"alive"}"#).into_answer()
+    ("application/json", r#"{"status":"alive"}"#).into_http_response()
 }
 
 /// `GET /readyz`: the shards respond, have joined their cluster, and are in contact with a majority of it. With `in_sync=true`, all nodes
@@ -49,7 +49,7 @@ pub(super) async fn ready(State(app): State<Arc<App>>, uri: Uri) -> Result<Respo
     };
     let probed = timeout(READY_TIMEOUT, probe).await;
     match (probed, obstacle) {
-        (Ok(Ok(())), _) => Ok(("application/json", r#"{"status":"ready"}"#).into_answer()),
+        (Ok(Ok(())), _) => Ok(("application/json", r#"{"status":"ready"}"#).into_http_response()),
         (Ok(Err(error)), _) => Err(Problem::unavailable(format!("the broker does not serve: {error}"))),
         (Err(_), Some(obstacle)) => Err(Problem::unavailable(obstacle)),
         (Err(_), None) => Err(Problem::unavailable(format!(
@@ -113,12 +113,12 @@ fn counts(stats: &StatsResponse, name: &str) -> bool {
 }
 
 /// Converts a content type and a body to a response.
-trait IntoAnswer {
-    fn into_answer(self) -> Response;
+trait IntoHttpResponse {
+    fn into_http_response(self) -> Response;
 }
 
-impl IntoAnswer for (&'static str, &'static str) {
-    fn into_answer(self) -> Response {
+impl IntoHttpResponse for (&'static str, &'static str) {
+    fn into_http_response(self) -> Response {
         let (content_type, body) = self;
         ([("content-type", content_type)], body).into_response()
     }

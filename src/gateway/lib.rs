@@ -63,7 +63,7 @@ use ringmain_access::wrong_port::{ClientPorts, WrongPorts};
 use ringmain_tls::Tls;
 
 use self::rate::Rate;
-use self::response_budget::AnswerRoom;
+use self::response_budget::ResponseBudget;
 use self::sizes::Sizes;
 use self::streams::Streams;
 use self::traffic::Traffic;
@@ -71,7 +71,7 @@ use self::traffic::Traffic;
 /// Memory budget for records in request bodies, across all requests.
 const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Memory budget for responses and events that clients have not read yet.
-const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// The options for starting the gateway.
 #[derive(Debug)]
@@ -119,7 +119,7 @@ struct App {
     scrapes: Scrapes,
     sizes: Sizes,
     body_room: BodyRoom,
-    answer_room: AnswerRoom,
+    response_budget: ResponseBudget,
     once: Once,
     streams: Arc<Streams>,
     names: Names,
@@ -146,7 +146,7 @@ impl App {
             scrapes: Scrapes::default(),
             sizes: Sizes::default(),
             body_room: BodyRoom::of(BODY_BYTES_MAX),
-            answer_room: AnswerRoom::of(ANSWER_BYTES_MAX),
+            response_budget: ResponseBudget::of(RESPONSE_BYTES_MAX),
             once: Once::default(),
             streams: Streams::new(connections_max),
             names: Names::of_this_host(names),

@@ -22,7 +22,7 @@ use super::callers::{By, Caller};
 use super::coding::prefers;
 use super::problem::Problem;
 use super::response::json;
-use super::response_budget::{AnswerRoom, SMALL_BYTES_MAX};
+use super::response_budget::{ResponseBudget, SMALL_BYTES_MAX};
 use super::server::closed;
 use super::streams::StreamPermit;
 
@@ -128,7 +128,7 @@ fn digest(text: &str) -> u64 {
 #[derive(Debug)]
 pub(super) struct Events {
     sender: mpsc::Sender<Bytes>,
-    room: AnswerRoom,
+    room: ResponseBudget,
     closing: watch::Receiver<bool>,
     /// The stream's caller. The stream ends when the broker rejects it.
     caller: Arc<Caller>,
@@ -146,7 +146,7 @@ impl Events {
         let headers =
             [("content-type", EVENT_STREAM), ("cache-control", "no-store"), ("x-accel-buffering", "no")];
         let response = (headers, Body::from_stream(Chunks(receiver))).into_response();
-        let (room, closing) = (app.answer_room.clone(), app.closing.clone());
+        let (room, closing) = (app.response_budget.clone(), app.closing.clone());
         Ok((Self { sender, room, closing, caller, _place: permit }, response))
     }
 

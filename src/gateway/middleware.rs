@@ -27,7 +27,7 @@ pub(super) async fn watch(State(app): State<Arc<App>>, request: Request, next: N
         Ok(()) => logins::answer(&app, request, next).await,
         Err(problem) => problem.into_response(),
     };
-    let mut response = app.answer_room.keep(response).await;
+    let mut response = app.response_budget.keep(response).await;
     // Keep browsers from sniffing another content type from a record's contents.
     response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     app.traffic.count(Kind { route, method, status: response.status().as_u16() }, now() - began);

@@ -17,7 +17,7 @@ const UNIT_BYTES: usize = 1024;
 
 /// The memory budget for responses, across all clients.
 #[derive(Clone, Debug)]
-pub(super) struct AnswerRoom {
+pub(super) struct ResponseBudget {
     units: Arc<Semaphore>,
     units_max: usize,
 }
@@ -25,7 +25,7 @@ pub(super) struct AnswerRoom {
 /// A reservation in the budget, released on drop.
 #[derive(Debug)]
 pub(super) struct Place {
-    room: AnswerRoom,
+    room: ResponseBudget,
     held: Option<OwnedSemaphorePermit>,
 }
 
@@ -35,7 +35,7 @@ struct Waiting {
     _place: Place,
 }
 
-impl AnswerRoom {
+impl ResponseBudget {
     /// Creates a budget of `bytes`.
     pub(super) fn of(bytes: usize) -> Self {
         let units_max = bytes / UNIT_BYTES;
@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn a_place_grows_until_others_hold_the_room() {
-        let room = AnswerRoom::of(4 * SMALL_BYTES_MAX);
+        let room = ResponseBudget::of(4 * SMALL_BYTES_MAX);
         let (mut one, mut other) = (room.place(), room.place());
         assert!(one.extend(2 * SMALL_BYTES_MAX).is_ok() && one.extend(4 * SMALL_BYTES_MAX).is_ok());
         assert!(other.extend(SMALL_BYTES_MAX).is_ok() && other.extend(SMALL_BYTES_MAX + 1).is_err());
@@ -130,7 +130,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_large_answer_has_its_place_until_it_is_taken() {
-        let room = AnswerRoom::of(3 * SMALL_BYTES_MAX);
+        let room = ResponseBudget::of(3 * SMALL_BYTES_MAX);
         let answer = |bytes| room.keep(vec![b'x'; bytes].into_response());
         let first = answer(2 * SMALL_BYTES_MAX).await;
         assert_eq!(first.body().size_hint().exact(), Some(2 * SMALL_BYTES_MAX as u64));

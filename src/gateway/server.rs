@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kafka_client_is_turned_away_without_an_answer() {
+    fn kafka_client_is_disconnected_without_a_response() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();

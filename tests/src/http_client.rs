@@ -9,7 +9,7 @@ use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use serde_json::Value;
 
 /// A response that takes longer is treated as hung.
-const ANSWER_WITHIN: Duration = Duration::from_secs(20);
+const RESPOND_WITHIN: Duration = Duration::from_secs(20);
 
 /// A client for one HTTP server.
 #[derive(Clone, Debug)]
@@ -89,7 +89,7 @@ impl Http {
 
     fn begin(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Reader {
         let stream = TcpStream::connect(self.address).expect("a connection");
-        stream.set_read_timeout(Some(ANSWER_WITHIN)).expect("a time limit");
+        stream.set_read_timeout(Some(RESPOND_WITHIN)).expect("a time limit");
         let has = |name: &str| headers.iter().any(|(given, _)| *given == name);
         let mut head = format!("{method} {path} HTTP/1.1\r\nconnection: close\r\n");
         if !has("host") {

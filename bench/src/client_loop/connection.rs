@@ -151,7 +151,7 @@ impl Producing {
 }
 
 /// Takes out the request of that number.
-pub(super) fn take_answered(waiting: &mut VecDeque<Waiting>, number: u32) -> Option<Sent> {
+pub(super) fn take_responded(waiting: &mut VecDeque<Waiting>, number: u32) -> Option<Sent> {
     let place = waiting.iter().position(|&(waiting, ..)| waiting == number)?;
     waiting.remove(place).map(|(_, sent, _)| sent)
 }

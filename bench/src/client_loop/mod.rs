@@ -26,7 +26,7 @@ use crate::stamp::Stamp;
 use crate::target::{Leaders, Link, Producer};
 use crate::traffic::{Load, Pace, Schedule, Traffic};
 pub(crate) use connection::{Begins, ConsumerLink};
-use connection::{Connection, Role, take_answered};
+use connection::{Connection, Role, take_responded};
 pub use error::LoopError;
 use processing::Working;
 use pulses::Pulses;
@@ -274,18 +274,18 @@ impl<'a> Client<'a> {
     /// Whether everything has its answer, and everybody who is waited for has found what was acknowledged.
     fn is_complete(&self) -> bool {
         let now = self.now();
-        self.has_all_answers()
+        self.has_all_responses()
             && self.readers.iter().all(|state| !state.part.awaited || state.is_done(&self.ledger, now))
     }
 
-    fn has_all_answers(&self) -> bool {
+    fn has_all_responses(&self) -> bool {
         self.ledger.unanswered() == 0 && (self.schedule.is_none() || self.traffic.gathered() == 0)
     }
 
     /// Has consumers ask for records once their time has come.
     fn start_consumers(&mut self) -> Result<(), LoopError> {
         let now = self.now();
-        let after_traffic = now >= self.ends && self.has_all_answers();
+        let after_traffic = now >= self.ends && self.has_all_responses();
         for index in 0..self.readers.len() {
             let state = &mut self.readers[index];
             let begins = match state.part.begins {
@@ -418,7 +418,7 @@ impl<'a> Client<'a> {
             Err(error) => LoopError::Io { during: "receiving answers", error },
             Ok(Some(_)) => {
                 let received = match &connection.role {
-                    Role::Producing(_) => self.receive_answers(index),
+                    Role::Producing(_) => self.receive_responses(index),
                     Role::Consuming { .. } => self.receive_records(index),
                 };
                 match received {
@@ -430,7 +430,7 @@ impl<'a> Client<'a> {
         self.handle_lost(index, lost)
     }
 
-    fn receive_answers(&mut self, index: usize) -> Result<(), LoopError> {
+    fn receive_responses(&mut self, index: usize) -> Result<(), LoopError> {
         let now = self.now();
         let connection = &mut self.connections[index];
         let Role::Producing(producing) = &mut connection.role else { return Ok(()) };
@@ -442,10 +442,10 @@ impl<'a> Client<'a> {
         let taken = connection.pipe.take_messages(|bytes, out| {
             let found = protocol.parse(bytes, out)?;
             if let Some(answer) = found.answer {
-                let sent = take_answered(waiting, answer.request);
+                let sent = take_responded(waiting, answer.request);
                 let sent = sent.ok_or(LoopError::Unasked { connection: index })?;
-                ledger.handle_answered(&sent, now, answer.refused);
-                traffic.handle_answered(sent.producer);
+                ledger.handle_responded(&sent, now, answer.refused);
+                traffic.handle_responded(sent.producer);
                 answered = Some(sent.producer);
             }
             Ok::<_, LoopError>(found.length)

@@ -13,7 +13,7 @@ const REQUEST_BYTES: usize = 8;
 
 /// Requests of 8 bytes, answered in order; answers of any length, whose first byte says whether they accept.
 struct Plain {
-    answer_bytes: usize,
+    response_bytes: usize,
     answered: u32,
 }
 
@@ -24,11 +24,11 @@ impl Producer for Plain {
 
     fn parse(&mut self, bytes: &[u8], _out: &mut Vec<u8>) -> Result<Answered, ProtocolError> {
         match bytes {
-            [0 | 1, ..] if bytes.len() >= self.answer_bytes => {
+            [0 | 1, ..] if bytes.len() >= self.response_bytes => {
                 let refused = (bytes[0] == 0).then(|| "no".to_owned());
                 self.answered += 1;
                 let answer = Some(Answer { request: self.answered - 1, refused });
-                Ok(Answered { length: self.answer_bytes, answer })
+                Ok(Answered { length: self.response_bytes, answer })
             }
             [] | [0 | 1, ..] => Ok(Answered { length: 0, answer: None }),
             _ => Err(ProtocolError::new("bad answer")),
@@ -86,22 +86,22 @@ fn closed(in_flight: u32, measured_ms: f64) -> Scenario {
 fn run_plain(
     socket: TcpStream,
     scenario: &Scenario,
-    answer_bytes: usize,
+    response_bytes: usize,
     drain: Duration,
     stop: &Stop,
 ) -> Result<Ledger, LoopError> {
-    run_led(socket, None, scenario, answer_bytes, drain, stop)
+    run_led(socket, None, scenario, response_bytes, drain, stop)
 }
 
 fn run_led(
     socket: TcpStream,
     leaders: Option<Box<dyn Leaders>>,
     scenario: &Scenario,
-    answer_bytes: usize,
+    response_bytes: usize,
     drain: Duration,
     stop: &Stop,
 ) -> Result<Ledger, LoopError> {
-    let protocol: Box<dyn Producer> = Box::new(Plain { answer_bytes, answered: 0 });
+    let protocol: Box<dyn Producer> = Box::new(Plain { response_bytes, answered: 0 });
     let producers = vec![Link { socket: socket.into(), protocol }];
     let route = Route { partition: Partition { topic: 0, index: 0 }, link: 0 };
     // A schedule has the room that it has by default.
@@ -113,8 +113,8 @@ fn run_led(
     run(cast, traffic, &load, stop, None).map(|outcome| outcome.ledger)
 }
 
-fn run_to_end(socket: TcpStream, scenario: &Scenario, answer_bytes: usize) -> Result<Ledger, LoopError> {
-    run_plain(socket, scenario, answer_bytes, Duration::from_secs(5), &Stop::default())
+fn run_to_end(socket: TcpStream, scenario: &Scenario, response_bytes: usize) -> Result<Ledger, LoopError> {
+    run_plain(socket, scenario, response_bytes, Duration::from_secs(5), &Stop::default())
 }
 
 #[test]
@@ -143,9 +143,9 @@ fn records_that_the_client_had_to_hold_back_are_charged_from_when_they_were_due(
 
 #[test]
 fn answers_larger_than_the_buffer_and_refusals_are_told_apart_from_acceptances() {
-    let answer_bytes = 100_000;
-    let (client, thread) = server(move |number| vec![u8::from(number % 3 != 0); answer_bytes]);
-    let ledger = run_to_end(client, &closed(4, 100.0), answer_bytes).unwrap();
+    let response_bytes = 100_000;
+    let (client, thread) = server(move |number| vec![u8::from(number % 3 != 0); response_bytes]);
+    let ledger = run_to_end(client, &closed(4, 100.0), response_bytes).unwrap();
     let served = thread.join().unwrap() as u64;
     assert!(served >= 8);
     assert_eq!(ledger.refused, served.div_ceil(3));

@@ -184,7 +184,7 @@ fn each_target_is_warmed_before_the_first_round_and_its_runs_say_so() {
 }
 
 /// Starts a server that responds once, as Redis would, and then exits.
-fn answers_once() -> String {
+fn responds_once() -> String {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let address = listener.local_addr().unwrap();
     std::thread::spawn(move || {
@@ -201,7 +201,7 @@ fn answers_once() -> String {
 fn what_was_measured_outlasts_a_target_that_fails() {
     let sleeper = Sleeper::start();
     let contender = |name: &str, url| Contender { name: name.to_owned(), url, pids: vec![sleeper.0.id()] };
-    let contenders = |first| vec![contender("a", first), contender("b", answers_once())];
+    let contenders = |first| vec![contender("a", first), contender("b", responds_once())];
     let options = |first| CompareOptions { limit: None, ..options(contenders(first)) };
     let mut heard = Heard(Vec::new());
     let comparison = compare(&options("null:".to_owned()), &Stop::default(), &mut heard).unwrap();
@@ -211,7 +211,7 @@ fn what_was_measured_outlasts_a_target_that_fails() {
     assert!(failure.starts_with("b, round 1: no broker at 127.0.0.1:"), "{failure}");
     assert!(comparison.render_text().ends_with(&format!("ended early: {failure}\n")));
     // If no slot was completed, only the error is returned.
-    let failed = compare(&options(answers_once()), &Stop::default(), &mut heard);
+    let failed = compare(&options(responds_once()), &Stop::default(), &mut heard);
     assert!(matches!(failed, Err(MeasureError::Target(_))), "{failed:?}");
 
     let compare = options("null:".to_owned());

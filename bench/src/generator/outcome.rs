@@ -170,7 +170,7 @@ mod tests {
         let mut ledger = Ledger::new(1, 0, 1);
         let sent = Sent { producer: 0, stream: 0, first_sequence: 0, payload_bytes: 0, dues: vec![0; 5] };
         ledger.handle_sent();
-        ledger.handle_answered(&sent, 0, None);
+        ledger.handle_responded(&sent, 0, None);
         let judged = |was_reading| {
             let mut reader = Reader::new(1);
             assert!(reader.handle_record(0, 0) && reader.handle_record(0, 2));

@@ -109,7 +109,7 @@ impl Ledger {
     }
 
     /// Handles the response to a request. `refused` is the reason if the request was rejected.
-    pub(crate) fn handle_answered(&mut self, sent: &Sent, now: u64, refused: Option<String>) {
+    pub(crate) fn handle_responded(&mut self, sent: &Sent, now: u64, refused: Option<String>) {
         if let Some(reason) = refused {
             self.refused += 1;
             *self.errors.entry(reason).or_default() += 1;
@@ -250,7 +250,7 @@ mod tests {
             let due = record * MILLISECOND;
             ledger.handle_due(due, stall_ends, 0);
             ledger.handle_sent();
-            ledger.handle_answered(&sent(record, &[due]), stall_ends + MILLISECOND, None);
+            ledger.handle_responded(&sent(record, &[due]), stall_ends + MILLISECOND, None);
         }
         let latency = ledger.send_to_ack.summary();
         assert_eq!(latency.samples, 101);
@@ -286,7 +286,7 @@ mod tests {
         for record in 0..100 {
             let due = record * 10 * MILLISECOND;
             ledger.handle_sent();
-            ledger.handle_answered(&sent(record, &[due]), due + 1, None);
+            ledger.handle_responded(&sent(record, &[due]), due + 1, None);
             if record < 50 {
                 ledger.handle_consumed(due, due + 1, 100);
             }
@@ -301,9 +301,9 @@ mod tests {
     fn warm_up_and_drain_are_counted_but_not_measured() {
         let mut ledger = Ledger::new(1, 10, 20);
         (0..3).for_each(|_| ledger.handle_sent());
-        ledger.handle_answered(&sent(0, &[5]), 12, None);
-        ledger.handle_answered(&sent(1, &[15]), 18, None);
-        ledger.handle_answered(&sent(2, &[19]), 25, None);
+        ledger.handle_responded(&sent(0, &[5]), 12, None);
+        ledger.handle_responded(&sent(1, &[15]), 18, None);
+        ledger.handle_responded(&sent(2, &[19]), 25, None);
         assert_eq!((ledger.sent, ledger.acknowledged, ledger.unanswered()), (3, 3, 0));
         assert_eq!(ledger.produced, Amount { records: 2, bytes: 200 }, "answers at 12 and 18");
         assert_eq!(ledger.send_to_ack.summary().samples, 2, "records due at 15 and 19");
@@ -316,7 +316,7 @@ mod tests {
         let second = 1_000 * MILLISECOND;
         let mut ledger = Ledger::new(1, second, 11 * second);
         ledger.handle_sent();
-        ledger.handle_answered(&sent(0, &[second]), 2 * second, None);
+        ledger.handle_responded(&sent(0, &[second]), 2 * second, None);
         ledger.cut_window(3 * second);
         assert_eq!((ledger.measured_seconds(), ledger.produced.records_per(2.0)), (2.0, 0.5));
         ledger.cut_window(5 * second);
@@ -331,7 +331,7 @@ mod tests {
     fn a_refused_record_has_waited_to_the_end_and_is_no_throughput() {
         let mut ledger = Ledger::new(1, 0, 1_000_000_000);
         (0..2).for_each(|_| ledger.handle_sent());
-        ledger.handle_answered(&sent(0, &[1]), 2, Some("disk_full".to_owned()));
+        ledger.handle_responded(&sent(0, &[1]), 2, Some("disk_full".to_owned()));
         assert_eq!((ledger.refused, ledger.acknowledged, ledger.unanswered()), (1, 0, 1));
         assert_eq!(ledger.errors.get("disk_full"), Some(&1));
         let latency = ledger.send_to_ack.summary();

@@ -23,7 +23,7 @@ use super::error::LimitError;
 use super::probe_file::ProbeFile;
 
 /// Length of a response, which repeats the first bytes of the request.
-pub(super) const ANSWER_BYTES: usize = 64;
+pub(super) const RESPONSE_BYTES: usize = 64;
 /// Maximum size of a group, and thus of one write, unless a single request is larger. Matches the broker's default.
 const GROUP_BYTES_MAX: usize = 1024 * 1024;
 /// Maximum groups that are being written or are durable locally and waiting for followers. The broker's log also keeps writing while
@@ -92,7 +92,7 @@ impl EchoServer {
         file: ProbeFile,
         followers: Vec<TcpStream>,
     ) -> Result<(Self, Vec<TcpStream>), LimitError> {
-        assert!(settings.payload_bytes >= ANSWER_BYTES, "an answer repeats the start of its request");
+        assert!(settings.payload_bytes >= RESPONSE_BYTES, "an answer repeats the start of its request");
         assert!((1..=CONNECTIONS_MAX).contains(&settings.connections));
         assert!(file.length() >= settings.file_bytes_min(), "groups in flight would overwrite one another");
         let (clients, servers) =
@@ -170,7 +170,7 @@ struct EchoConnection {
     /// Bytes to send: responses to a client, or forwarded requests to a follower.
     answers: Vec<u8>,
     /// Response bytes received from a follower.
-    answered_bytes: usize,
+    responded_bytes: usize,
     sending: bool,
     receiving: bool,
     closed: bool,
@@ -180,7 +180,7 @@ struct Group {
     /// `None` while the kernel writes it.
     buffer: Option<AlignedBuffer>,
     filled: usize,
-    answers: Vec<(usize, [u8; ANSWER_BYTES])>,
+    answers: Vec<(usize, [u8; RESPONSE_BYTES])>,
     durable: bool,
     /// Total number of requests up to and including this group.
     requests: u64,
@@ -269,7 +269,7 @@ impl Echo {
                 let arrived = self.carrier.received(&bytes);
                 let is_follower = index >= self.clients;
                 if is_follower {
-                    connection.answered_bytes += arrived.len();
+                    connection.responded_bytes += arrived.len();
                 } else {
                     connection.pending.extend_from_slice(arrived);
                 }
@@ -341,7 +341,7 @@ impl Echo {
 
     /// Responds to committed requests and recycles finished groups.
     fn answer(&mut self) -> Result<(), LimitError> {
-        self.answer_committed()?;
+        self.respond_to_committed()?;
         while self.in_flight.front().is_some_and(|group| group.durable && group.answered) {
             let mut group = self.in_flight.pop_front().expect("there is a front");
             self.oldest_in_flight = self.oldest_in_flight.wrapping_add(1);
@@ -355,13 +355,13 @@ impl Echo {
     fn is_committed(&self, group: &Group) -> bool {
         let followers = &self.connections[self.clients..];
         let has_it =
-            |follower: &&EchoConnection| (follower.answered_bytes / ANSWER_BYTES) as u64 >= group.requests;
+            |follower: &&EchoConnection| (follower.responded_bytes / RESPONSE_BYTES) as u64 >= group.requests;
         let replicas = usize::from(group.durable) + followers.iter().filter(has_it).count();
         replicas * 2 > 1 + followers.len()
     }
 
     /// Responds to the requests of committed groups, in order.
-    fn answer_committed(&mut self) -> Result<(), LimitError> {
+    fn respond_to_committed(&mut self) -> Result<(), LimitError> {
         for place in 0..self.in_flight.len() {
             if self.in_flight[place].answered {
                 continue;
@@ -465,7 +465,7 @@ impl EchoConnection {
             socket,
             pending: Vec::new(),
             answers: Vec::new(),
-            answered_bytes: 0,
+            responded_bytes: 0,
             sending: false,
             receiving: false,
             closed: false,
@@ -483,7 +483,7 @@ impl Group {
         let buffer = self.buffer.as_mut().expect("a group in flight takes no requests");
         buffer[self.filled..self.filled + request.len()].copy_from_slice(request);
         self.filled += request.len();
-        let answer = request.first_chunk::<ANSWER_BYTES>().expect("a request is longer than its answer");
+        let answer = request.first_chunk::<RESPONSE_BYTES>().expect("a request is longer than its answer");
         self.answers.push((connection, *answer));
     }
 

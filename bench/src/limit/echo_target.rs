@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::Path;
 
-use super::echo::{ANSWER_BYTES, EchoServed, EchoServer, EchoSettings};
+use super::echo::{EchoServed, EchoServer, EchoSettings, RESPONSE_BYTES};
 use super::error::LimitError;
 use super::probe_file::ProbeFile;
 use super::{CONNECTIONS_MAX, LimitOptions, replicated};
@@ -141,7 +141,7 @@ fn settings(options: &LimitOptions, scenario: &Scenario) -> EchoSettings {
 /// Returns the mean size of a full request, but at least the size of a response, which repeats the request's start.
 fn payload_bytes(scenario: &Scenario) -> usize {
     let request_bytes = scenario.record_bytes.mean() * f64::from(scenario.batch_records);
-    (request_bytes.round() as usize).max(ANSWER_BYTES)
+    (request_bytes.round() as usize).max(RESPONSE_BYTES)
 }
 
 impl Target for EchoTarget {
@@ -191,7 +191,7 @@ impl Target for EchoTarget {
 struct EchoProducer {
     payload_bytes: usize,
     /// Number and first bytes of each outstanding request, oldest first.
-    waiting: VecDeque<(u32, [u8; ANSWER_BYTES])>,
+    waiting: VecDeque<(u32, [u8; RESPONSE_BYTES])>,
 }
 
 impl Producer for EchoProducer {
@@ -206,12 +206,12 @@ impl Producer for EchoProducer {
     }
 
     fn parse(&mut self, bytes: &[u8], _out: &mut Vec<u8>) -> Result<Answered, ProtocolError> {
-        let Some(answer) = bytes.first_chunk::<ANSWER_BYTES>() else {
+        let Some(answer) = bytes.first_chunk::<RESPONSE_BYTES>() else {
             return Ok(Answered { length: 0, answer: None });
         };
         match self.waiting.pop_front() {
             Some((request, beginning)) if beginning == *answer => {
-                Ok(Answered { length: ANSWER_BYTES, answer: Some(Answer { request, refused: None }) })
+                Ok(Answered { length: RESPONSE_BYTES, answer: Some(Answer { request, refused: None }) })
             }
             _ => Err(ProtocolError::new("an answer that does not repeat the oldest request")),
         }

@@ -36,7 +36,7 @@ use crate::traffic::{Load, Route, Traffic};
 pub use batches::BatchCheckReport;
 pub use disk::{Direction, DiskReport, StreamReport};
 pub use driver::Driver;
-use echo::{ANSWER_BYTES, EchoServed, EchoSettings};
+use echo::{EchoServed, EchoSettings, RESPONSE_BYTES};
 pub(crate) use echo_target::EchoTarget;
 pub use error::LimitError;
 pub use machine::MachineReport;
@@ -104,7 +104,7 @@ impl LimitOptions {
                 "one or more numbers from 1 to 2,048",
             ),
             (
-                (ANSWER_BYTES..=PAYLOAD_BYTES_MAX).contains(&self.payload_bytes),
+                (RESPONSE_BYTES..=PAYLOAD_BYTES_MAX).contains(&self.payload_bytes),
                 "payload bytes",
                 "from 64 to 262,144",
             ),

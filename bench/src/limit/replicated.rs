@@ -72,7 +72,7 @@ mod tests {
     use std::net::{TcpListener, TcpStream};
 
     use super::super::Driver;
-    use super::super::echo::ANSWER_BYTES;
+    use super::super::echo::RESPONSE_BYTES;
     use super::*;
 
     const SETTINGS: EchoSettings = EchoSettings {
@@ -106,12 +106,12 @@ mod tests {
         first.read_exact(&mut forwarded).unwrap();
         assert_eq!(forwarded, [7; 1024]);
         client.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
-        let mut answer = [0; ANSWER_BYTES];
+        let mut answer = [0; RESPONSE_BYTES];
         assert!(client.read_exact(&mut answer).is_err(), "it is on one disk only");
-        first.write_all(&[7; ANSWER_BYTES]).unwrap();
+        first.write_all(&[7; RESPONSE_BYTES]).unwrap();
         client.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
         client.read_exact(&mut answer).unwrap();
-        assert_eq!(answer, [7; ANSWER_BYTES]);
+        assert_eq!(answer, [7; RESPONSE_BYTES]);
         drop(clients);
         assert_eq!(server.join().unwrap().requests, 1);
     }
@@ -129,10 +129,10 @@ mod tests {
             assert_eq!(forwarded, [number; 1024], "nobody has answered yet");
         }
         for number in 1..=5 {
-            first.write_all(&[number; ANSWER_BYTES]).unwrap();
-            let mut answer = [0; ANSWER_BYTES];
+            first.write_all(&[number; RESPONSE_BYTES]).unwrap();
+            let mut answer = [0; RESPONSE_BYTES];
             clients[0].read_exact(&mut answer).unwrap();
-            assert_eq!(answer, [number; ANSWER_BYTES]);
+            assert_eq!(answer, [number; RESPONSE_BYTES]);
         }
         drop(clients);
         assert_eq!(server.join().unwrap().requests, 5);

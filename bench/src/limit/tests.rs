@@ -33,16 +33,16 @@ fn requests_are_on_disk(driver: Driver) {
     let (server, mut sockets) = EchoServer::start(settings, file.try_clone().unwrap()).unwrap();
     // Send three at once: their group's buffer is reused for a smaller group, which must not include the stale bytes.
     sockets[0].write_all(&[200; 3 * 1024]).unwrap();
-    sockets[0].read_exact(&mut [0; 3 * ANSWER_BYTES]).unwrap();
+    sockets[0].read_exact(&mut [0; 3 * RESPONSE_BYTES]).unwrap();
     let mut written = 4096;
     for number in 0..50_u8 {
         let request = [number + 1; 1024];
         // Send in two parts, so that the server has to reassemble requests.
         sockets[0].write_all(&request[..300]).unwrap();
         sockets[0].write_all(&request[300..]).unwrap();
-        let mut answer = [0; ANSWER_BYTES];
+        let mut answer = [0; RESPONSE_BYTES];
         sockets[0].read_exact(&mut answer).unwrap();
-        assert_eq!(answer, [number + 1; ANSWER_BYTES]);
+        assert_eq!(answer, [number + 1; RESPONSE_BYTES]);
         let mut block = aligned::AlignedBuffer::zeroed(aligned::BLOCK_BYTES);
         rustix::io::pread(file.descriptor(), &mut *block, written).unwrap();
         assert_eq!(block[..1024], request);
@@ -75,7 +75,7 @@ fn requests_share_writes(driver: Driver) {
         }
     });
     for number in 0..requests {
-        let mut answer = [0; ANSWER_BYTES];
+        let mut answer = [0; RESPONSE_BYTES];
         client.read_exact(&mut answer).unwrap();
         assert_eq!(answer[..4], number.to_le_bytes());
     }
@@ -105,7 +105,7 @@ fn a_request_of_more_than_half_a_group_has_one_of_its_own() {
     let (server, mut sockets) = EchoServer::start(settings, file).unwrap();
     for _ in 0..12 {
         sockets[0].write_all(&vec![7; 1_000_000]).unwrap();
-        sockets[0].read_exact(&mut [0; ANSWER_BYTES]).unwrap();
+        sockets[0].read_exact(&mut [0; RESPONSE_BYTES]).unwrap();
     }
     drop(sockets);
     let served = server.join().unwrap();

@@ -18,7 +18,7 @@ use super::{
 /// A message: number of the request, topic, partition, bytes that follow. Then for each record its length and its value.
 const HEAD_BYTES: usize = 16;
 const LENGTH_BYTES: usize = 4;
-const ANSWER_BYTES: usize = 4;
+const RESPONSE_BYTES: usize = 4;
 const RECEIVE_BYTES: usize = 256 * 1024;
 
 /// Who reads a partition. The lock keeps the messages of several producers whole.
@@ -184,11 +184,11 @@ impl Producer for NullProducer {
     }
 
     fn parse(&mut self, bytes: &[u8], _out: &mut Vec<u8>) -> Result<Answered, ProtocolError> {
-        Ok(match bytes.first_chunk::<ANSWER_BYTES>() {
+        Ok(match bytes.first_chunk::<RESPONSE_BYTES>() {
             None => Answered { length: 0, answer: None },
             Some(request) => {
                 let answer = Answer { request: u32::from_le_bytes(*request), refused: None };
-                Answered { length: ANSWER_BYTES, answer: Some(answer) }
+                Answered { length: RESPONSE_BYTES, answer: Some(answer) }
             }
         })
     }

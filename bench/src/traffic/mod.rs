@@ -191,7 +191,7 @@ impl Traffic {
     }
 
     /// Handles a response, which frees one of the producer's in-flight slots.
-    pub(crate) fn handle_answered(&mut self, producer: usize) {
+    pub(crate) fn handle_responded(&mut self, producer: usize) {
         self.producers[producer].unanswered -= 1;
     }
 

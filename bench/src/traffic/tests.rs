@@ -75,10 +75,10 @@ fn records_without_room_gather_and_share_requests_later() {
         assert_eq!(left.is_some(), due == 0);
     }
     assert_eq!(traffic.gathered(), 6);
-    traffic.handle_answered(0);
+    traffic.handle_responded(0);
     assert_eq!(next(&mut traffic, 0, 9), Some((0, 1, 4)));
     assert_eq!(next(&mut traffic, 0, 9), None);
-    traffic.handle_answered(0);
+    traffic.handle_responded(0);
     assert_eq!(next(&mut traffic, 0, 9), Some((0, 5, 2)));
 }
 
@@ -90,7 +90,7 @@ fn a_closed_loop_sends_full_requests_that_are_due_now() {
     assert_eq!(request.sent.dues, [99; 8]);
     assert_eq!(next(&mut traffic, 0, 100), Some((1, 0, 8)));
     assert_eq!(next(&mut traffic, 0, 100), None);
-    traffic.handle_answered(0);
+    traffic.handle_responded(0);
     assert_eq!(next(&mut traffic, 0, 101), Some((2, 0, 8)));
 }
 

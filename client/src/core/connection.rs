@@ -15,7 +15,7 @@ use crate::error::ClientError;
 use crate::scram::{AwaitsChallenge, AwaitsOutcome, ScramError};
 
 /// Maximum response size. It exceeds the broker's request limit because a fetch response holds at least one whole batch.
-const ANSWER_BYTES_MAX: u32 = 64 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: u32 = 64 * 1024 * 1024;
 
 /// The first bytes that a TLS port sends in response to a plaintext handshake.
 const TLS_ALERT: [u8; 2] = [0x15, 0x03];
@@ -163,7 +163,7 @@ impl Connection {
     }
 
     /// Returns the deadline of the oldest pending response.
-    pub(crate) fn answer_deadline(&self) -> Option<Duration> {
+    pub(crate) fn response_deadline(&self) -> Option<Duration> {
         match &self.phase {
             Phase::Greeting(_) | Phase::LoggingIn(_) => None,
             Phase::Ready(ready) => ready.waiting.front().map(|waiting| waiting.deadline),
@@ -196,7 +196,7 @@ impl Connection {
     ///
     /// # Panics
     /// Panics during the handshake.
-    pub(crate) fn send_unanswered<T: Body>(
+    pub(crate) fn send_without_response<T: Body>(
         &mut self,
         api: Api,
         body: &T,
@@ -223,7 +223,7 @@ impl Connection {
                     .to_owned();
             return Err(ClientError::Refused { code: ErrorCode::Unsupported, message });
         }
-        let Some((found, frame_bytes)) = frame::split(&self.received, ANSWER_BYTES_MAX)? else {
+        let Some((found, frame_bytes)) = frame::split(&self.received, RESPONSE_BYTES_MAX)? else {
             return Ok(None);
         };
         let header = found.header;
@@ -235,7 +235,7 @@ impl Connection {
         let payload = body.split_off(header.body_length as usize);
         match &mut self.phase {
             Phase::Greeting(greeting) => {
-                let hello = Greeting::handle_answer(&header, &body)?;
+                let hello = Greeting::handle_response(&header, &body)?;
                 let Some(introduction) = greeting.introduction.take() else {
                     return Ok(Some(self.begin_serving(hello)));
                 };
@@ -255,7 +255,7 @@ impl Connection {
                 Ok(Some(Arrival::Asked))
             }
             Phase::LoggingIn(login) => {
-                login.check_answer(&header, &body)?;
+                login.check_response(&header, &body)?;
                 let hello = core::mem::take(&mut login.hello);
                 let deadline = login.deadline;
                 let greeting = Greeting { deadline, introduction: None };
@@ -279,7 +279,7 @@ impl Connection {
                 }
             }
             Phase::Ready(ready) => {
-                let purpose = ready.handle_answer(&header)?;
+                let purpose = ready.handle_response(&header)?;
                 let body = if header.error == 0 { Ok(body) } else { Err(refusal(&header, &body)) };
                 Ok(Some(Arrival::Answer(Answer { purpose, body, payload })))
             }
@@ -342,7 +342,7 @@ const GREETING_CORRELATION: u32 = 0;
 const SCRAM_SHA_256: u8 = 1;
 
 impl LoggingIn {
-    fn check_answer(&self, header: &FrameHeader, body: &[u8]) -> Result<(), ClientError> {
+    fn check_response(&self, header: &FrameHeader, body: &[u8]) -> Result<(), ClientError> {
         if header.error == ErrorCode::UnsupportedVersion.number() {
             let message =
                 "the broker takes no logins; connect without a user, or start it with --auth".to_owned();
@@ -366,7 +366,7 @@ fn not_to_be_trusted(error: ScramError) -> ClientError {
 }
 
 impl Greeting {
-    fn handle_answer(header: &FrameHeader, body: &[u8]) -> Result<HelloResponse, ClientError> {
+    fn handle_response(header: &FrameHeader, body: &[u8]) -> Result<HelloResponse, ClientError> {
         if header.error != 0 {
             return Err(refusal(header, body));
         }
@@ -390,7 +390,7 @@ impl Greeting {
 }
 
 impl Ready {
-    fn handle_answer(&mut self, header: &FrameHeader) -> Result<Purpose, ClientError> {
+    fn handle_response(&mut self, header: &FrameHeader) -> Result<Purpose, ClientError> {
         let Some(waiting) = self.waiting.pop_front() else {
             return Err(ClientError::Protocol { violation: "a response without a request" });
         };

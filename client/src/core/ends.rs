@@ -97,7 +97,7 @@ impl EndsRequests {
     ///
     /// # Errors
     /// Returns an error if the response does not match its request. The connection must then be closed.
-    pub(super) fn handle_answer(
+    pub(super) fn handle_response(
         &mut self,
         id: RequestId,
         body: Result<Bytes, ClientError>,

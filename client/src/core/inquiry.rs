@@ -204,7 +204,13 @@ impl Inquiries {
     }
 
     /// Handles the broker's response.
-    pub(super) fn handle_answer(&mut self, now: Duration, id: RequestId, body: Outcome, jitter: &mut Jitter) {
+    pub(super) fn handle_response(
+        &mut self,
+        now: Duration,
+        id: RequestId,
+        body: Outcome,
+        jitter: &mut Jitter,
+    ) {
         let Some(pending) = self.pending.get_mut(&id) else { return };
         if let Err(error) = &body {
             pending.tries.handle_request_error(error);
@@ -284,7 +290,7 @@ mod tests {
         let (mut inquiries, mut jitter) = (Inquiries::default(), Jitter::new(1));
         let refused = |code: ErrorCode| Err(ClientError::refused(code.number(), String::new()));
         inquiries.ask(RequestId(1), Inquiry::Cluster, Duration::from_secs(1));
-        inquiries.handle_answer(Duration::ZERO, RequestId(1), refused(ErrorCode::NotLeader), &mut jitter);
+        inquiries.handle_response(Duration::ZERO, RequestId(1), refused(ErrorCode::NotLeader), &mut jitter);
         assert_eq!(inquiries.poll_answer(), None);
         assert!(inquiries.deadline(Duration::ZERO).is_some_and(|at| at < Duration::from_secs(1)));
         inquiries.handle_timeout(Duration::from_secs(1));
@@ -292,7 +298,7 @@ mod tests {
 
         inquiries.ask(RequestId(2), Inquiry::Cluster, Duration::from_secs(9));
         let unsupported = refused(ErrorCode::UnsupportedVersion);
-        inquiries.handle_answer(Duration::ZERO, RequestId(2), unsupported.clone(), &mut jitter);
+        inquiries.handle_response(Duration::ZERO, RequestId(2), unsupported.clone(), &mut jitter);
         assert_eq!(inquiries.poll_answer(), Some((RequestId(2), unsupported)));
     }
 }

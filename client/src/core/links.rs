@@ -244,7 +244,7 @@ impl Links {
         let its = self.links.iter().filter(|&(&lane, _)| is_its(lane));
         let owed = its.filter_map(|(lane, link)| match &link.state {
             LinkState::Up { wire, .. } if wire.is_ready() => {
-                let owed = wire.answer_deadline()?.saturating_sub(request_timeout);
+                let owed = wire.response_deadline()?.saturating_sub(request_timeout);
                 // Some group requests have a shorter timeout; they cannot be outstanding since before they were sent.
                 Some(if matches!(lane, Lane::Group(_)) { owed.max(link.wanted_at) } else { owed })
             }

@@ -317,7 +317,7 @@ impl ClientCore {
                 Ok(Some(Arrival::Greeted(hello))) => self.handle_greeted(lane, &hello),
                 Ok(Some(Arrival::Answer(answer))) => {
                     self.links.handle_served(lane);
-                    self.handle_answer(now, lane, answer)
+                    self.handle_response(now, lane, answer)
                 }
                 Err(error) => Err(error),
             };

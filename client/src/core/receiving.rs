@@ -51,7 +51,7 @@ impl ClientCore {
         Ok(())
     }
 
-    pub(super) fn handle_answer(
+    pub(super) fn handle_response(
         &mut self,
         now: Duration,
         lane: Lane,
@@ -72,16 +72,16 @@ impl ClientCore {
                     self.leaders.handle_found(Need::Questions);
                 }
                 let renews = self.requests.request(id).is_some_and(Request::renews);
-                match self.requests.handle_answer(now, id, body, &mut self.jitter)? {
+                match self.requests.handle_response(now, id, body, &mut self.jitter)? {
                     Some(topic) if renews => self.cluster.handle_renewed(&topic),
                     Some(topic) => self.cluster.handle_outdated(&topic),
                     None => {}
                 }
                 Ok(())
             }
-            Purpose::Ends(id) => self.ends.handle_answer(id, body),
+            Purpose::Ends(id) => self.ends.handle_response(id, body),
             Purpose::Inquiry(id) => {
-                self.inquiries.handle_answer(now, id, body, &mut self.jitter);
+                self.inquiries.handle_response(now, id, body, &mut self.jitter);
                 Ok(())
             }
             Purpose::Group(id) => {
@@ -89,7 +89,7 @@ impl ClientCore {
                     self.metrics.commits_answered += 1;
                     self.metrics.commit_time += now.saturating_sub(sent_at);
                 }
-                self.groups.handle_answer(id, body);
+                self.groups.handle_response(id, body);
                 Ok(())
             }
             Purpose::Identity(key) => {
@@ -118,7 +118,7 @@ impl ClientCore {
                             for part in &mut answer.parts {
                                 part.error = behind_is_not_leading(&self.cluster, lane.way(), part.error);
                             }
-                            producer.handle_answer(now, &batches, &answer)?
+                            producer.handle_response(now, &batches, &answer)?
                         }
                         Err(error) => {
                             producer.handle_lost(&batches);
@@ -150,7 +150,7 @@ impl ClientCore {
                             for part in &mut answer.parts {
                                 part.error = behind_is_not_leading(&self.cluster, lane.way(), part.error);
                             }
-                            consumer.handle_answer(now, shard, &parts, &answer, payload)?
+                            consumer.handle_response(now, shard, &parts, &answer, payload)?
                         }
                         Err(error) => {
                             consumer.handle_lost(now, &parts);

@@ -226,7 +226,7 @@ impl Requests {
     ///
     /// # Errors
     /// Returns an error if the response does not match its request. The connection must then be closed.
-    pub(super) fn handle_answer(
+    pub(super) fn handle_response(
         &mut self,
         now: Duration,
         id: RequestId,

@@ -224,7 +224,7 @@ impl ClientCore {
                     let purpose =
                         Purpose::Produce { producer: key, is_leader, batches: command.batches, sent_at: now };
                     if command.body.acks == 0 {
-                        wire.send_unanswered(Api::Produce, &command.body, command.payload, purpose);
+                        wire.send_without_response(Api::Produce, &command.body, command.payload, purpose);
                     } else {
                         let api = if is_leader { Api::ProduceToLeader } else { Api::Produce };
                         wire.send(api, &command.body, command.payload, deadline, purpose);
@@ -275,7 +275,7 @@ fn by_route(
 ) -> BTreeMap<Route, Vec<PartitionId>> {
     let mut routes: BTreeMap<Route, Vec<PartitionId>> = BTreeMap::new();
     for partition in producer.due(now) {
-        let found = if producer.hears_answers() {
+        let found = if producer.expects_responses() {
             route(now, cluster, links, partition, Lane::Requests)
         } else {
             // Without responses, the client would not learn of a leader change, nor whether batches sent by another route have arrived.

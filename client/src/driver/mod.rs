@@ -125,7 +125,7 @@ impl Client {
                 answers: BTreeMap::new(),
                 ends: BTreeMap::new(),
                 inquiries: BTreeMap::new(),
-                group_answers: BTreeMap::new(),
+                group_responses: BTreeMap::new(),
                 members: BTreeMap::new(),
                 receipts: BTreeMap::new(),
                 wall_clock: WallClock::default(),
@@ -221,7 +221,7 @@ impl Drop for Forget<'_> {
         let was_waiting = state.answers.remove(&self.id).is_some()
             || state.ends.remove(&self.id).is_some()
             || state.inquiries.remove(&self.id).is_some()
-            || state.group_answers.remove(&self.id).is_some();
+            || state.group_responses.remove(&self.id).is_some();
         if was_waiting {
             state.core.forget(self.id);
         }
@@ -253,7 +253,7 @@ struct State {
     answers: BTreeMap<RequestId, oneshot::Sender<Result<Answer, ClientError>>>,
     ends: BTreeMap<RequestId, oneshot::Sender<Result<Ends, ClientError>>>,
     inquiries: BTreeMap<RequestId, oneshot::Sender<Result<Bytes, ClientError>>>,
-    group_answers: BTreeMap<RequestId, oneshot::Sender<Result<Bytes, ClientError>>>,
+    group_responses: BTreeMap<RequestId, oneshot::Sender<Result<Bytes, ClientError>>>,
     members: BTreeMap<ConsumerKey, Attendance>,
     receipts: BTreeMap<ProducerKey, Receipts>,
     wall_clock: WallClock,
@@ -289,12 +289,12 @@ impl Shared {
     fn close(&self) {
         // A poisoned lock means that a bug caused a panic, and this is part of the cleanup.
         if let Ok(mut state) = self.state.lock() {
-            let State { core, phase, answers, ends, inquiries, group_answers, receipts, .. } = &mut *state;
+            let State { core, phase, answers, ends, inquiries, group_responses, receipts, .. } = &mut *state;
             *phase = Phase::Closed;
             answers.clear();
             ends.clear();
             inquiries.clear();
-            group_answers.clear();
+            group_responses.clear();
             for (&producer, receipts) in receipts {
                 core.close_producer(producer).into_iter().for_each(|delivery| receipts.deliver(delivery));
             }
@@ -372,8 +372,8 @@ impl State {
                 }
             }
         }
-        while let Some((request, outcome)) = self.core.poll_group_answer() {
-            if let Some(waiting) = self.group_answers.remove(&request) {
+        while let Some((request, outcome)) = self.core.poll_group_response() {
+            if let Some(waiting) = self.group_responses.remove(&request) {
                 drop(waiting.send(outcome));
             }
         }

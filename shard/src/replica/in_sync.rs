@@ -17,7 +17,7 @@ use super::replica_state::{Copy, Role};
 /// How long a replica may lag and still count as in sync.
 pub(super) const LAGS_AT_MOST: Duration = Duration::from_secs(5);
 /// The time within which reachable replicas respond to a new leader.
-const ANSWER_WITHIN: Duration = Duration::from_millis(300);
+const RESPOND_WITHIN: Duration = Duration::from_millis(300);
 
 /// Tracks when a follower last had everything that its leader had.
 #[derive(Clone, Copy, Debug)]
@@ -131,7 +131,7 @@ impl Replicas {
             let needed = self.copies.get(&id).map_or(0, |copy| copy.in_sync_min);
             // A replica that was just re-elected, or is standing again, does not know its followers' progress.
             let role = self.copies.get(&id).map(|copy| &copy.role);
-            let knows = matches!(role, Some(Role::Leader(leading)) if now >= leading.since + ANSWER_WITHIN);
+            let knows = matches!(role, Some(Role::Leader(leading)) if now >= leading.since + RESPOND_WITHIN);
             if knows && self.in_sync(now, id, store) < needed {
                 store.give_up_unanswered(id);
             } else {

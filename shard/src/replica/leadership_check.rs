@@ -77,14 +77,14 @@ impl Replicas {
         };
         let Role::Leader(leading) = &copy.role else { return Attendance::LeadsNoLonger };
         let voters = &log.voters().unwrap_or(&copy.initial).0;
-        let has_answered = |voter: &&ReplicaId| {
+        let has_responded = |voter: &&ReplicaId| {
             let has_confirmed =
                 |follower: &Follower| follower.id == **voter && follower.calls.answered >= number;
             **voter == copy.me || leading.followers.iter().any(has_confirmed)
         };
         // Replicas of release 0.2.0 do not respond while their disks are full. Nothing can be committed without them, and consumers must be
         // able to continue.
-        if voters.iter().filter(has_answered).count() * 2 > voters.len() || self.is_stuck(partition) {
+        if voters.iter().filter(has_responded).count() * 2 > voters.len() || self.is_stuck(partition) {
             Attendance::Leads
         } else {
             Attendance::Open
@@ -193,7 +193,7 @@ mod tests {
         let call = leader.1.call_roll(ID).unwrap();
         leader.asks(Mono(1)).unwrap();
         let later = Mono(1) + 2 * ANSWERED_WITHIN;
-        leader.1.look_for_answers(later, &leader.0);
+        leader.1.check_overdue_responses(later, &leader.0);
         let round = leader.asks(later).unwrap();
         leader.hear(EPOCH, round, leader.has_all());
         assert_eq!(leader.attendance(call), Attendance::Leads);

@@ -127,7 +127,7 @@ impl Leading {
 
 impl Replicas {
     /// Handles a follower's response to an append.
-    pub(super) fn handle_answer(
+    pub(super) fn handle_response(
         &mut self,
         now: Mono,
         (id, epoch, from): Head,
@@ -304,7 +304,7 @@ impl Replicas {
     }
 
     /// Probes the followers whose responses are overdue, and sends the high watermark to idle ones.
-    pub(super) fn look_for_answers(&mut self, now: Mono, store: &Store) {
+    pub(super) fn check_overdue_responses(&mut self, now: Mono, store: &Store) {
         for id in core::mem::take(&mut self.open) {
             let Some(partition) = store.partition(id) else { continue };
             let Some(copy) = self.copies.get_mut(&id) else { continue };

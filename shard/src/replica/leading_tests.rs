@@ -70,8 +70,8 @@ fn who_says_that_it_lacks_what_it_was_sent_gets_it_again_at_once_and_is_then_ask
     replicas.copies.insert(id, copy);
     let lacks = Answer::Lacks(Position::default());
     for (round, asked) in [(0, Asked::No), (1, Asked::Soon)] {
-        replicas.handle_answer(Mono(1), (id, epoch, other), round, lacks, &mut store);
-        replicas.look_for_answers(Mono(1) + 2 * ROOM_WITHIN, &store);
+        replicas.handle_response(Mono(1), (id, epoch, other), round, lacks, &mut store);
+        replicas.check_overdue_responses(Mono(1) + 2 * ROOM_WITHIN, &store);
         let Role::Leader(leading) = &mut replicas.copies.get_mut(&id).unwrap().role else {
             panic!("it leads")
         };
@@ -98,7 +98,7 @@ fn known_lag_of_a_catching_up_replica_shrinks() {
     assert_eq!(told(&replicas, &store), (None, None), "it has not answered");
     let has = |offset| Answer::Durable(Position { epoch: LeaderEpoch(1), offset: Offset(offset) });
     for (answer, lacks) in [(Answer::Lacks(Position::default()), 9), (has(4), 5), (has(8), 1)] {
-        replicas.handle_answer(Mono(1), (ID, newer, other), 0, answer, &mut store);
+        replicas.handle_response(Mono(1), (ID, newer, other), 0, answer, &mut store);
         assert_eq!(told(&replicas, &store), (None, Some(lacks)), "{answer:?}");
     }
 }

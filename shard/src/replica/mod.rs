@@ -345,7 +345,7 @@ impl Replicas {
                 self.handle_restart(now, peer, (id, epoch, from), &restart, store, effects);
             }
             Body::Appended { round, answer } => {
-                self.handle_answer(now, (id, epoch, from), round, answer, store);
+                self.handle_response(now, (id, epoch, from), round, answer, store);
                 self.note_follows(now, (id, epoch, from), round, store);
                 self.note_attendance((id, epoch, from), round, answer);
             }
@@ -437,7 +437,7 @@ impl Replicas {
         self.look_for_room(now, store);
         self.look_for_stuck(now, store);
         self.look_for_crowd(now, store);
-        self.look_for_answers(now, store);
+        self.check_overdue_responses(now, store);
         self.look_for_copies(now, store);
         self.look_for_damage(now);
         self.look_for_first_copies(now, store);

@@ -116,7 +116,7 @@ mod tests {
     use crate::replica::testing::store;
 
     #[test]
-    fn who_stood_still_may_not_know_what_others_decided_until_they_are_heard_or_lost() {
+    fn paused_node_may_be_stale_until_its_peers_respond_or_are_lost() {
         let (mut store, mut replicas) = (store(64 << 20), Replicas::new(NodeId(1), 1));
         replicas.looked_at = Mono(1);
         replicas.handle_time(Mono(1) + HEARTBEAT_EVERY, &mut store);

@@ -83,12 +83,12 @@ impl Replicas {
             return;
         };
         let end = partition.end();
-        let is_answered = partition.high_watermark() == end;
+        let has_response = partition.high_watermark() == end;
         let mut successors = self.successors(id, store);
         let has_all = |copy: &ReplicaId| leading.matched(*copy) == Some(end) && self.is_heard(copy.node);
         let is_wanted = |copy: &ReplicaId| to.is_none_or(|to| to == *copy);
         let ready = successors.iter().position(|copy| has_all(copy) && is_wanted(copy));
-        if let Some(ready) = ready.filter(|_| is_answered) {
+        if let Some(ready) = ready.filter(|_| has_response) {
             successors.swap(0, ready);
         } else if now < until {
             return;

@@ -147,7 +147,7 @@ impl Store {
     pub(super) fn may_wait_for_majority(&self, here: &Resident, bytes: usize) -> bool {
         let (bytes_max, kept_bytes) = self.room_for_uncommitted();
         let is_responsive =
-            self.crowded_since.is_some_and(|since| here.uncommitted.has_answered_since(since));
+            self.crowded_since.is_some_and(|since| here.uncommitted.has_responded_since(since));
         let first_max = if is_responsive { bytes_max } else { bytes_max - kept_bytes / 2 };
         let fits = self.uncommitted_bytes == 0 || self.uncommitted_bytes + bytes <= first_max;
         let others_bytes = self.uncommitted_bytes - here.uncommitted.bytes();

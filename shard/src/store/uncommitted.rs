@@ -16,7 +16,7 @@ pub(super) struct Uncommitted {
     /// Batches that are committed, but not yet on as many replicas as their producers require.
     unanswered: VecDeque<Waiting>,
     /// The store's batch count when the partition's replicas last responded, as far as is known.
-    answered_at: u64,
+    responded_at: u64,
     deletions: VecDeque<Deletion>,
     /// Any future leader has deleted the records below this offset.
     deleted_upto: Offset,
@@ -62,12 +62,12 @@ impl Uncommitted {
 
     /// Records that the replicas responded when the store's batch count was `batches`.
     pub(super) fn note_answered(&mut self, batches: u64) {
-        self.answered_at = batches;
+        self.responded_at = batches;
     }
 
     /// Returns whether the replicas have responded since the store's batch count was `batches`.
-    pub(super) fn has_answered_since(&self, batches: u64) -> bool {
-        self.answered_at >= batches
+    pub(super) fn has_responded_since(&self, batches: u64) -> bool {
+        self.responded_at >= batches
     }
 
     /// Adds a newly appended batch.

@@ -166,7 +166,7 @@ fn ids_lie_where_kafka_has_them() {
 }
 
 #[test]
-fn an_end_that_is_repeated_has_the_same_answer_and_no_other_outcome() {
+fn repeated_end_gets_the_same_response_and_cannot_change_the_outcome() {
     for raises_epoch in [false, true] {
         let (mut world, holder) = World::ongoing();
         let then = if raises_epoch { next(holder) } else { holder };

@@ -202,7 +202,7 @@ async fn give(
         reader.reads(client, &topic, places.keys().copied());
     }
     // This reservation lasts until the response is complete; the response then gets its own.
-    let mut reservation = app.answer_room.place();
+    let mut reservation = app.response_budget.place();
     let mut messages = Vec::new();
     let next = if limits.wait.is_zero() && places.values().all(|reading| reading.next == reading.end) {
         places
@@ -301,7 +301,7 @@ mod tests {
             let mut scan =
                 Scan::begin(client, TOPIC, selection.find(client, TOPIC).await.unwrap()).await.unwrap();
             let (filter, limits) = (Filter::of(&query), Limits::of(&query).unwrap());
-            let mut reservation = stand.app.answer_room.place();
+            let mut reservation = stand.app.response_budget.place();
             found.extend(gather(&stand.app, &mut scan, &filter, limits, &mut reservation).await.unwrap());
         };
         let held = allocation_counter::measure(|| stand.runtime.block_on(find));
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_takes_no_more_room_than_its_records_were_given() {
+    fn response_uses_no_more_memory_than_its_records_reserved() {
         let position = || PositionDocument { partition: u32::MAX, offset: i64::MAX, end_offset: i64::MAX };
         let record = to_raw_value("tea").unwrap();
         let counted = around(2) + 2 * (record.get().len() + 1);

@@ -31,7 +31,7 @@ use self::groups::Groups;
 use self::latest::Latest;
 use self::replicas::{Replicas, Standing, is_alone};
 use super::App;
-use super::broker::ANSWER_WITHIN;
+use super::broker::RESPOND_WITHIN;
 use super::callers::By;
 use super::clock::now_ms;
 use super::problem::Problem;
@@ -97,7 +97,7 @@ pub(super) async fn scrape(
     let (topics, left_out) = topics::within_room(owners);
     let topics = Arc::new(topics);
     let is_alone = is_alone(&cluster.nodes);
-    let until = now() + if is_alone { ANSWER_WITHIN } else { PEERS_TIMEOUT };
+    let until = now() + if is_alone { RESPOND_WITHIN } else { PEERS_TIMEOUT };
     let lookup = find_partitions(Arc::clone(&app), Arc::clone(&topics), is_alone);
     let partitions = partitions.get(until, lookup).await.unwrap_or_default();
     let lookup = find_groups(Arc::clone(&app), Arc::clone(&topics), Arc::clone(&partitions));

@@ -30,7 +30,7 @@ pub(super) struct Echoes {
 
 impl Echoes {
     /// Records a response of any kind from a peer.
-    pub(super) fn handle_answer(&mut self, from: Peer) {
+    pub(super) fn handle_response(&mut self, from: Peer) {
         self.asked.remove(&from);
     }
 
@@ -87,14 +87,14 @@ mod tests {
     const PEER: Peer = Peer { node: NodeId(2), shard: ShardId(0) };
 
     /// Looks at times in milliseconds from when the peer was asked on, and says at which of them it counts as deaf.
-    fn deaf_at(looks: &[u64], answered_at: Option<u64>) -> Vec<u64> {
+    fn deaf_at(looks: &[u64], responded_at: Option<u64>) -> Vec<u64> {
         let at = |millis| Mono(1_000_000_000) + Duration::from_millis(millis);
         let owing = BTreeSet::from([PEER]);
         let mut echoes = Echoes { looked_at: at(0), asked: BTreeMap::from([(PEER, at(0))]) };
         let mut unresponsive = Vec::new();
         for &millis in looks {
-            if answered_at.is_some_and(|answered_at| answered_at < millis) {
-                echoes.handle_answer(PEER);
+            if responded_at.is_some_and(|responded_at| responded_at < millis) {
+                echoes.handle_response(PEER);
             }
             if !echoes.look(at(millis), &owing).is_empty() {
                 unresponsive.push(millis);
@@ -104,13 +104,13 @@ mod tests {
     }
 
     #[test]
-    fn who_answers_nothing_for_a_second_does_not_hear() {
+    fn peer_without_a_response_for_a_second_is_unresponsive() {
         assert_eq!(deaf_at(&[500, 1_000], None), [1_000]);
         assert_eq!(deaf_at(&[500, 1_000, 1_500], Some(700)), [0; 0], "whatever it has answered");
     }
 
     #[test]
-    fn answers_may_lie_unread_where_this_shard_stood_still() {
+    fn responses_may_be_unread_after_this_shard_was_paused() {
         assert_eq!(deaf_at(&[500, 60_000, 60_500], None), [0; 0]);
         assert_eq!(deaf_at(&[500, 60_000, 60_500, 61_000], None), [61_000]);
     }

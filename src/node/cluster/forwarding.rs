@@ -87,7 +87,7 @@ impl ShardHost {
     }
 
     /// Handles the response to a forwarded batch.
-    pub(super) fn handle_produced_on(
+    pub(super) fn handle_forwarded_produce_response(
         &mut self,
         now: Mono,
         frame: &PeerFrame<'_>,
@@ -128,7 +128,11 @@ impl ShardHost {
     }
 
     /// Handles the response to a forwarded offset lookup.
-    pub(super) fn handle_found_on(&mut self, frame: &PeerFrame<'_>, effects: &mut Effects<Mail>) {
+    pub(super) fn handle_forwarded_lookup_response(
+        &mut self,
+        frame: &PeerFrame<'_>,
+        effects: &mut Effects<Mail>,
+    ) {
         let Ok(FoundOn { request, error, offset, timestamp, leader_epoch }) = frame::decode(frame.body)
         else {
             return;
@@ -311,7 +315,7 @@ impl ShardState {
     }
 
     /// Responds to a batch that another node has forwarded.
-    pub(crate) fn answer_peer(
+    pub(crate) fn respond_to_forwarded_produce(
         &mut self,
         to: Peer,
         request: u64,
@@ -364,7 +368,7 @@ impl ShardState {
     }
 
     /// Responds to another node's offset lookup.
-    pub(crate) fn answer_find(&mut self, to: Peer, request: u64, listed: Listed) {
+    pub(crate) fn respond_to_forwarded_lookup(&mut self, to: Peer, request: u64, listed: Listed) {
         let body = match listed {
             Ok(OffsetFound { offset, timestamp, leader_epoch }) => {
                 FoundOn { request, error: 0, offset, timestamp, leader_epoch }

@@ -205,17 +205,17 @@ impl ShardHost {
         cluster.now = now.mono;
         cluster.replicas.handle_heard(now.mono, from);
         if frame.kind.is_answer() {
-            cluster.echoes.handle_answer(from);
+            cluster.echoes.handle_response(from);
         }
         match frame.kind {
             Kind::Copies => self.handle_replication_frame(now.mono, from, frame, effects),
             Kind::Standing => self.state.handle_standing(from, frame),
             Kind::Produce => self.handle_produce_on(now, from, frame, effects),
-            Kind::Produced => self.handle_produced_on(now.mono, frame, effects),
+            Kind::Produced => self.handle_forwarded_produce_response(now.mono, frame, effects),
             Kind::Decide => self.handle_decide(from, frame),
             Kind::Decided => self.handle_decided_on(frame, effects),
             Kind::Find => self.handle_find_on(from, frame, effects),
-            Kind::Found => self.handle_found_on(frame, effects),
+            Kind::Found => self.handle_forwarded_lookup_response(frame, effects),
             Kind::Read => self.handle_read_on(now, from, frame, effects),
             Kind::Records => self.handle_records_on(frame, effects),
             Kind::AskReplicas => self.state.handle_replicas_query(from, frame),
@@ -231,9 +231,9 @@ impl ShardHost {
             Kind::Held => self.state.handle_held(from, frame),
             Kind::ShardPorts => self.state.handle_shard_ports(from, frame),
             Kind::AskGroup => self.handle_forwarded_group_request(now, from, frame, effects),
-            Kind::GroupAnswered => self.handle_group_answered(frame),
+            Kind::GroupAnswered => self.handle_group_response_frame(frame),
             Kind::AskTransaction => self.handle_peer_transaction_request(from, frame),
-            Kind::TransactionAnswered => self.handle_transaction_answered(frame),
+            Kind::TransactionAnswered => self.handle_peer_transaction_response(frame),
             Kind::DiskFull => cluster.replicas.handle_disk_full(now.mono, from),
             Kind::GivenUp => cluster.replicas.handle_given_up(now.mono, from),
             Kind::Reached => self.state.handle_reached(from, frame),

@@ -231,7 +231,7 @@ impl ShardHost {
             RemoteRequest::Transaction(origin) => {
                 self.transactions.answer(origin, TransactionErrorCode::NotLeader);
             }
-            RemoteRequest::Group(waiting) => self.handle_group_unanswered(waiting),
+            RemoteRequest::Group(waiting) => self.handle_group_no_response(waiting),
             RemoteRequest::Carried => self.carry_back(number, Relayed::Unanswered),
         }
     }

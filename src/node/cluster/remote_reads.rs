@@ -351,7 +351,13 @@ impl ShardState {
     }
 
     /// Sends another node the records that were read for it.
-    pub(crate) fn answer_read(&mut self, to: Peer, request: u64, part: &FetchedPart, batches: Vec<Bytes>) {
+    pub(crate) fn respond_to_remote_read(
+        &mut self,
+        to: Peer,
+        request: u64,
+        part: &FetchedPart,
+        batches: Vec<Bytes>,
+    ) {
         let &FetchedPart { error, high_watermark, log_start, .. } = part;
         let body =
             RecordsOn { request, error: error.map_or(0, reasons::number_of), high_watermark, log_start };

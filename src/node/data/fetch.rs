@@ -73,7 +73,7 @@ impl ShardHost {
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         let reply = Reply { key: connection.reserve_answer(), form };
         if sub_fetches.is_empty() {
-            self.answer_fetched(reply, parts);
+            self.respond_fetched(reply, parts);
             return Flow::Next;
         }
         // Errors are reported without waiting.
@@ -349,7 +349,7 @@ impl ShardHost {
             order.finish(|place| parts[place as usize].0.bytes);
             order.giving_shards = Some(giving).filter(|&giving| giving > 0).or(order.giving_shards);
         }
-        self.answer_fetched(reply, parts);
+        self.respond_fetched(reply, parts);
     }
 
     fn end_wait(&mut self, number: RequestNumber, here: &LocalFetch) {
@@ -470,7 +470,7 @@ impl ShardHost {
             self.trace_fetched(part, &batches);
             if let RequestSender::Peer(peer, request) = here.asker {
                 // Data for another node is queued on its connection, which has its own limit.
-                self.state.answer_read(peer, request, &fetched_part, batches);
+                self.state.respond_to_remote_read(peer, request, &fetched_part, batches);
                 continue;
             }
             self.data.lending.lend(batches.iter().map(Bytes::len).sum());

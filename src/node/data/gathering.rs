@@ -110,10 +110,10 @@ impl ShardHost {
             return;
         }
         let kept = parts.iter().flat_map(|(_, segments)| segments);
-        let in_answer: BTreeSet<ShardId> = kept.filter_map(|segment| segment.owner).collect();
+        let in_response: BTreeSet<ShardId> = kept.filter_map(|segment| segment.owner).collect();
         let mut over = Vec::new();
         for Segment { bytes, owner, .. } in left_out {
-            match owner.filter(|owner| in_answer.contains(owner)) {
+            match owner.filter(|owner| in_response.contains(owner)) {
                 Some(owner) if owner == self.state.identity.shard => self.data.lending.give_back(bytes.len()),
                 // The sub-fetch on that shard completes only when the response has been sent.
                 Some(owner) => {

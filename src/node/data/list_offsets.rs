@@ -114,7 +114,7 @@ impl ShardHost {
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         let reply = Reply { key: connection.reserve_answer(), form };
         if missing == 0 {
-            self.clients.answer_offsets(reply, parts);
+            self.clients.respond_offsets(reply, parts);
             return Flow::Next;
         }
         let number = self.requests.insert(Waiting::ListOffsets(ListingOffsets { reply, parts, missing }));
@@ -316,7 +316,9 @@ impl ShardHost {
                     effects.push(Effect::Mail { to: shard, mail: Mail::ListedOffsets { request, parts } });
                 }
                 RequestSender::Peer(peer, request) => {
-                    parts.into_iter().for_each(|(_, listed)| self.state.answer_find(peer, request, listed));
+                    parts.into_iter().for_each(|(_, listed)| {
+                        self.state.respond_to_forwarded_lookup(peer, request, listed)
+                    });
                 }
             }
         }
@@ -335,7 +337,7 @@ impl ShardHost {
             && let Some(Waiting::ListOffsets(ListingOffsets { reply, parts, .. })) =
                 self.requests.remove(number)
         {
-            self.clients.answer_offsets(reply, parts);
+            self.clients.respond_offsets(reply, parts);
         }
     }
 }

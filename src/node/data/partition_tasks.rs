@@ -256,7 +256,7 @@ impl ShardHost {
             self.access
                 .audit
                 .finish_each(change, parts.iter().map(|part| Outcome::of(part.as_ref().err().copied())));
-            self.clients.answer_tasks(reply, parts);
+            self.clients.respond_tasks(reply, parts);
         }
     }
 }

@@ -263,7 +263,7 @@ impl ShardHost {
             Begun { result, append_time: None, log_start: Offset(-1) }
         };
         match result {
-            Some(result) => self.state.answer_peer(peer, request, append_time, result),
+            Some(result) => self.state.respond_to_forwarded_produce(peer, request, append_time, result),
             None => drop(self.requests.insert(Waiting::PeerProduce { peer, request, append_time })),
         }
     }
@@ -333,7 +333,7 @@ impl ShardHost {
         if is_portion {
             self.kafka_work.portions.handle_settled(now, connection, parts);
         } else if let Some(reply) = reply {
-            self.answer_produced(reply, parts, ProduceTimes { arrived, settled: now });
+            self.respond_produced(reply, parts, ProduceTimes { arrived, settled: now });
         } else if parts.iter().any(|part| part.result.is_err()) {
             // There is no response to carry the error. As in Kafka, the client notices the closed connection and refreshes its metadata.
             self.clients.connections.entry(connection).and_modify(Connection::close);

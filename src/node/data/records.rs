@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_records_are_named_than_fit_an_answer() {
+    fn reported_record_errors_are_limited_to_fit_a_response() {
         let rules = RecordRules { needs_keys: true, times: None };
         let refused = |codec| {
             let batch = batch(codec, &vec![0; 5 * REFUSED_NAMED_MAX], |_| false);

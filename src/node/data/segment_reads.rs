@@ -303,7 +303,7 @@ mod tests {
         connection
     }
 
-    fn answer_of_kafka(node: &mut TestNode, connection: ConnectionId) -> Option<Vec<(i64, i64, u32)>> {
+    fn kafka_response(node: &mut TestNode, connection: ConnectionId) -> Option<Vec<(i64, i64, u32)>> {
         let sent = node.take_sent(connection);
         let answer = sent.get(kafka_frame::SIZE_BYTES..)?;
         let (_, answer) = KafkaResponse::decode(answer, 12).unwrap();
@@ -350,7 +350,7 @@ mod tests {
             (16, vec![(20, 21, 1)]),
         ] {
             let connection = ask_kafka(&mut node, offset);
-            assert_eq!(answer_of_kafka(&mut node, connection), Some(expected.clone()), "Kafka from {offset}");
+            assert_eq!(kafka_response(&mut node, connection), Some(expected.clone()), "Kafka from {offset}");
             assert_eq!(ask_native(&mut node, offset), expected, "from {offset}");
         }
     }
@@ -361,9 +361,9 @@ mod tests {
         assert_eq!(ask_native(&mut node, 1), [(5, 8, 0)], "this client counts on from there");
         let connection = ask_kafka(&mut node, 1);
         node.pass(Duration::from_millis(499));
-        assert_eq!(answer_of_kafka(&mut node, connection), None);
+        assert_eq!(kafka_response(&mut node, connection), None);
         node.pass(Duration::from_millis(1));
-        assert_eq!(answer_of_kafka(&mut node, connection), Some(Vec::new()));
+        assert_eq!(kafka_response(&mut node, connection), Some(Vec::new()));
     }
     #[test]
     fn a_gap_at_the_end_keeps_no_records_of_other_shards_waiting() {
@@ -379,7 +379,7 @@ mod tests {
             let producer = node.connect(0, Listener::Kafka);
             node.send(producer, &produce.encode(7, "test", 11).into_bytes());
             let connection = ask_kafka_for(&mut node, shard, &[(0, 1), (index, 0)]);
-            assert_eq!(answer_of_kafka(&mut node, connection), Some(vec![(0, 1, 1)]), "asked shard {shard}");
+            assert_eq!(kafka_response(&mut node, connection), Some(vec![(0, 1, 1)]), "asked shard {shard}");
         }
     }
 

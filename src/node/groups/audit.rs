@@ -105,7 +105,11 @@ mod tests {
             let host = node.shard_mut(0);
             let change =
                 PendingChange::begin(host, host.clients.requester(connection).unwrap(), || describe(request));
-            finish_remote(&mut host.access.audit, change, &Form::new(api.number(), 1).group_answer(answer));
+            finish_remote(
+                &mut host.access.audit,
+                change,
+                &Form::new(api.number(), 1).encode_group_response(answer),
+            );
             take_lines().iter().map(|line| line.split(" user=").next().unwrap()).collect::<String>()
         };
         let delete = Request::Delete("g".to_owned());

@@ -14,7 +14,7 @@ pub(super) type Told = (RequestSender, Vec<TopicOffsets>);
 
 impl ShardHost {
     /// Responds with the offsets of a group stored in partition `id`, as soon as this node's leadership of it is confirmed.
-    pub(super) fn answer_when_certain(&mut self, now: Mono, id: PartitionId, held: Told) {
+    pub(super) fn respond_when_confirmed(&mut self, now: Mono, id: PartitionId, held: Told) {
         let released =
             self.groups.uncertain.hold(now, self.state.cluster.as_mut(), &self.state.store, id, held);
         self.tell_offsets(released);
@@ -33,7 +33,7 @@ impl ShardHost {
 
     fn tell_offsets(&mut self, released: impl IntoIterator<Item = Released<Told>>) {
         for Released { answer: (sender, offsets), holds } in released {
-            self.answer_asker(
+            self.respond_to_sender(
                 sender,
                 Answer::FetchOffsets(holds.then_some(offsets).ok_or(GroupError::NotCoordinator)),
             );

@@ -66,7 +66,7 @@ impl ShardHost {
         if changes_offsets && reads_late {
             // The client may have continued through another node meanwhile, and this request would roll the group back. If it has not, it
             // retries.
-            self.handle_group_answer(number, 0, request.refuse(GroupError::NotCoordinator));
+            self.handle_group_response(number, 0, request.refuse(GroupError::NotCoordinator));
             return true;
         }
         match self.state.led_elsewhere(partition) {
@@ -92,7 +92,7 @@ impl ShardHost {
         for (place, peer) in peers {
             let request = Request::List(ListGroups::default());
             if !self.ask_there(now, (number, place), peer, original, &request) {
-                self.handle_group_answer(number, place, request.refuse(GroupError::NotCoordinator));
+                self.handle_group_response(number, place, request.refuse(GroupError::NotCoordinator));
             }
         }
     }
@@ -134,7 +134,7 @@ impl ShardHost {
         let ask = Api::from_number(api).and_then(|api| native::group_question(api, frame.payload).ok()?);
         let Some(ask) = ask else {
             // The request is from a later version.
-            return self.state.answer_other_node(from, request, Bytes::new());
+            return self.state.respond_to_node(from, request, Bytes::new());
         };
         let form = native::Form::new(api, correlation);
         let sender = RequestSender::Node { peer: from, request, form };
@@ -148,12 +148,12 @@ impl ShardHost {
                 self.ask_coordinator(now, sender, partition, ask, effects);
             }
             // The offsets topic is new, and this node does not know it yet.
-            (ask, None) => self.answer_asker(sender, ask.refuse(GroupError::NotCoordinator)),
+            (ask, None) => self.respond_to_sender(sender, ask.refuse(GroupError::NotCoordinator)),
         }
     }
 
     /// Handles the response of another node.
-    pub(crate) fn handle_group_answered(&mut self, frame: &PeerFrame<'_>) {
+    pub(crate) fn handle_group_response_frame(&mut self, frame: &PeerFrame<'_>) {
         let Ok(GroupAnswered { request }) = frame::decode(frame.body) else { return };
         self.handle_relayed(request, Relayed::Group(frame.keep(frame.payload)));
     }
@@ -166,14 +166,14 @@ impl ShardHost {
         if matches!(frame::split(&answer, u32::MAX), Ok(Some(_))) {
             self.handle_answer_from_elsewhere(waiting.request, waiting.place, answer);
         } else {
-            self.handle_group_unanswered(waiting);
+            self.handle_group_no_response(waiting);
         }
     }
 
     /// Handles a missing or invalid response of another node: the client is told to look for another coordinator.
-    pub(crate) fn handle_group_unanswered(&mut self, waiting: WaitingForGroup) {
+    pub(crate) fn handle_group_no_response(&mut self, waiting: WaitingForGroup) {
         let WaitingForGroup { request, place, otherwise: fallback } = waiting;
-        self.handle_group_answer(request, place, fallback);
+        self.handle_group_response(request, place, fallback);
     }
 }
 
@@ -187,7 +187,7 @@ impl ShardState {
     }
 
     /// Sends a client's response frame back to the node that forwarded its request.
-    pub(super) fn answer_other_node(&mut self, peer: Peer, request: u64, frame: Bytes) {
+    pub(super) fn respond_to_node(&mut self, peer: Peer, request: u64, frame: Bytes) {
         let Some(links) = &mut self.links else { return };
         let body = GroupAnswered { request };
         if links.send(peer, encode(Kind::GroupAnswered, &body, [frame])).is_err() {

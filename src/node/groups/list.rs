@@ -307,7 +307,7 @@ impl ShardHost {
                 }
             }
             Reader::Node { peer, request, form } => {
-                self.state.answer_other_node(peer, request, form.listing(listed_groups));
+                self.state.respond_to_node(peer, request, form.listing(listed_groups));
             }
         }
     }

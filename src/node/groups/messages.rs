@@ -59,7 +59,7 @@ impl ShardHost {
                     self.ask_coordinator(now, sender, partition, ask, effects);
                 }
                 GroupPost::Answer { request, place, answer } => {
-                    self.handle_group_answer(request, place, answer);
+                    self.handle_group_response(request, place, answer);
                 }
             }
         }

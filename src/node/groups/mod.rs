@@ -329,7 +329,7 @@ impl ShardHost {
         self.handle_queued_group_requests(now, effects);
         // During shutdown, leave no work for another iteration.
         let steps = if self.groups.is_closing { usize::MAX } else { self.clients.turns.steps() };
-        let (mut left, mut left_for_answers) = (Allowance::new(steps), Allowance::new(steps));
+        let (mut left, mut left_for_responses) = (Allowance::new(steps), Allowance::new(steps));
         loop {
             while !self.groups.is_idle(now.mono) {
                 self.pass_on(now);
@@ -341,7 +341,7 @@ impl ShardHost {
                 let slots = self.groups.slots.open.values().filter(|_| !self.groups.is_closing);
                 self.groups.deadline = slots.filter_map(Slot::deadline).min();
             }
-            let has_progressed = self.go_on_with_answers(now, &mut left_for_answers, effects);
+            let has_progressed = self.go_on_with_answers(now, &mut left_for_responses, effects);
             if !has_progressed && !self.work_for_groups(now, &mut left) {
                 break;
             }

@@ -149,14 +149,14 @@ impl ShardHost {
                 self.groups.topic_creation.questions.push((number, place, request));
             } else if self.state.may_lack_topics() {
                 // The offsets topic may exist without this node knowing it.
-                self.handle_group_answer(number, place, request.refuse(GroupError::NotCoordinator));
+                self.handle_group_response(number, place, request.refuse(GroupError::NotCoordinator));
             } else {
                 // Without the offsets topic there are no groups, and this request creates none.
                 let mut empty_coordinator = Coordinator::new(now, self.groups.settings.clone(), 0);
                 empty_coordinator.handle(now, Ticket(0), request, &self.authorizer().judge());
                 let (_, answer) =
                     empty_coordinator.poll_answer().expect("nothing has to be written for that");
-                self.handle_group_answer(number, place, answer);
+                self.handle_group_response(number, place, answer);
             }
             return;
         };
@@ -196,12 +196,12 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         if self.groups.is_closing {
-            self.answer_asker(sender, ask.refuse(GroupError::Unavailable));
+            self.respond_to_sender(sender, ask.refuse(GroupError::Unavailable));
             return;
         }
         let Some(partition) = partition else {
             let Request::List(list) = ask else { unreachable!("only lists are of all coordinators") };
-            self.answer_asker(sender, Answer::List(self.list_here(&list)));
+            self.respond_to_sender(sender, Answer::List(self.list_here(&list)));
             return;
         };
         self.take_slots(now);
@@ -216,19 +216,19 @@ impl ShardHost {
             && commit.offsets.iter().any(|offset| !topics.has(&offset.topic, offset.partition))
         {
             // Consumers fail permanently if they are told that the partition does not exist.
-            self.answer_asker(sender, ask.refuse(GroupError::Loading));
+            self.respond_to_sender(sender, ask.refuse(GroupError::Loading));
             return;
         }
         let held: usize = self.groups.slots.open.values().map(Slot::held_bytes).sum();
         let Some(slot) = self.groups.slots.open.get_mut(&partition) else {
-            self.answer_asker(sender, ask.refuse(GroupError::NotCoordinator));
+            self.respond_to_sender(sender, ask.refuse(GroupError::NotCoordinator));
             return;
         };
         if let Err(error) = slot.serving() {
             if let Request::EndTransaction(marker) = &ask {
                 self.groups.note_missed(partition, marker);
             }
-            self.answer_asker(sender, ask.refuse(error));
+            self.respond_to_sender(sender, ask.refuse(error));
             return;
         }
         let Some(coordinator) = slot.coordinator() else { return };
@@ -242,28 +242,28 @@ impl ShardHost {
     }
 
     /// Sends a response to the sender of the request.
-    pub(super) fn answer_asker(&mut self, sender: RequestSender, answer: Answer) {
+    pub(super) fn respond_to_sender(&mut self, sender: RequestSender, answer: Answer) {
         let (shard, request, place) = match sender {
             RequestSender::Shard { shard, request, place } => (shard, request, place),
             RequestSender::Marker(number) if answer == Answer::EndTransaction(Ok(())) => {
-                return self.transactions.answer_number(number, TransactionAnswer::Marked);
+                return self.transactions.respond_by_number(number, TransactionAnswer::Marked);
             }
             RequestSender::Marker(number) => {
-                return self.transactions.answer_number(number, TransactionErrorCode::Loading);
+                return self.transactions.respond_by_number(number, TransactionErrorCode::Loading);
             }
             RequestSender::Node { peer, request, form } => {
-                return self.state.answer_other_node(peer, request, form.group_answer(answer));
+                return self.state.respond_to_node(peer, request, form.encode_group_response(answer));
             }
         };
         if shard == self.state.identity.shard {
-            self.handle_group_answer(request, place, answer);
+            self.handle_group_response(request, place, answer);
         } else {
             self.groups.post.push(shard, GroupPost::Answer { request, place, answer });
         }
     }
 
     /// Handles a coordinator's response.
-    pub(super) fn handle_group_answer(&mut self, number: RequestNumber, place: u32, answer: Answer) {
+    pub(super) fn handle_group_response(&mut self, number: RequestNumber, place: u32, answer: Answer) {
         let judge = Judge::new(&self.state.catalog, self.access.login_desk.logins.demand);
         match (self.requests.get_mut(number), answer) {
             (Some(Waiting::Groups(GroupGather::One { .. })), answer) => {
@@ -271,12 +271,12 @@ impl ShardHost {
                     self.requests.remove(number)
                 {
                     audit::finish(&mut self.access.audit, change, &answer);
-                    self.answer_group(reply, answer);
+                    self.respond_group(reply, answer);
                 }
             }
             (Some(Waiting::Groups(GroupGather::Several(several))), answer) => {
                 audit::finish(&mut self.access.audit, several.take_change(place), &answer);
-                several.handle_answer(place, answer, judge);
+                several.handle_response(place, answer, judge);
                 self.settle_answers(number);
             }
             (Some(Waiting::Groups(GroupGather::List(list))), Answer::List(part)) => {
@@ -296,7 +296,7 @@ impl ShardHost {
             self.requests.remove(number)
         {
             audit::finish_remote(&mut self.access.audit, change, &frame);
-            self.answer_group_frame(reply.key, frame);
+            self.respond_group_frame(reply.key, frame);
         }
     }
 

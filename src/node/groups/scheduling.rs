@@ -67,7 +67,7 @@ impl Pieces {
     }
 
     /// Deducts the cost of a coordinator's response, which may be large.
-    pub(super) fn note_answer(&mut self, answer: &Answer) {
+    pub(super) fn note_response(&mut self, answer: &Answer) {
         self.left.spend(answer.steps());
     }
 
@@ -124,7 +124,7 @@ impl ShardHost {
         {
             left.spend(REQUEST_STEPS);
             match self.refuse_per_group_request(number, &group_request) {
-                Some(refusal) => self.handle_group_answer(number, position, group_request.refuse(refusal)),
+                Some(refusal) => self.handle_group_response(number, position, group_request.refuse(refusal)),
                 None => {
                     self.audit_per_group_request(number, position, &group_request);
                     self.route_request(now, number, position, group_request, effects);
@@ -166,7 +166,7 @@ impl ShardHost {
             match self.requests.remove(number) {
                 Some(Waiting::Groups(GroupGather::Several(several))) => {
                     let Reply { key, form } = several.into_reply();
-                    self.answer(key, form.told_of_groups());
+                    self.answer(key, form.finish_group_responses());
                 }
                 Some(Waiting::Groups(GroupGather::List(list))) => self.finish_list(list),
                 _ => unreachable!("it was just there"),

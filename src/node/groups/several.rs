@@ -76,10 +76,10 @@ impl SeveralAnswers {
     }
 
     /// Handles a coordinator's response. The client gets only what it is authorized to see.
-    pub(super) fn handle_answer(&mut self, position: u32, answer: Answer, judge: Judge<'_>) {
+    pub(super) fn handle_response(&mut self, position: u32, answer: Answer, judge: Judge<'_>) {
         self.answers[(position - self.told) as usize] = Some(answer);
         while let Some(answer) = self.answers.pop_front_if(|answer| answer.is_some()).flatten() {
-            self.reply.form.tell_of_group(&answer, judge);
+            self.reply.form.record_group_response(&answer, judge);
             self.told += 1;
         }
     }

@@ -156,12 +156,12 @@ impl ShardHost {
         while self.append_groups(now, id, &mut slot) {}
         while let Some((ticket, answer)) = slot.coordinator().and_then(Coordinator::poll_answer) {
             let Some((asker, wants_stable)) = self.groups.request_senders.remove(&ticket) else { continue };
-            self.groups.pieces.note_answer(&answer);
+            self.groups.pieces.note_response(&answer);
             match answer {
                 Answer::FetchOffsets(Ok(offsets)) if wants_stable => {
-                    self.answer_when_certain(now.mono, id, (asker, offsets));
+                    self.respond_when_confirmed(now.mono, id, (asker, offsets));
                 }
-                answer => self.answer_asker(asker, answer),
+                answer => self.respond_to_sender(asker, answer),
             }
         }
         self.groups.pieces.note(index, &slot);

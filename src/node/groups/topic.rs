@@ -60,7 +60,7 @@ impl ShardHost {
         });
         for (ticket, answer) in closed.into_values().flat_map(|slot| slot.give_up(now)) {
             if let Some((sender, _)) = self.groups.request_senders.remove(&ticket) {
-                self.answer_asker(sender, answer);
+                self.respond_to_sender(sender, answer);
             }
         }
     }
@@ -98,7 +98,7 @@ impl ShardHost {
             if exists {
                 self.route_request(now, number, position, request, effects);
             } else {
-                self.handle_group_answer(number, position, request.refuse(GroupError::Unavailable));
+                self.handle_group_response(number, position, request.refuse(GroupError::Unavailable));
             }
         }
     }
@@ -114,7 +114,7 @@ impl ShardHost {
             }
         }
         for (number, position, request) in core::mem::take(&mut self.groups.topic_creation.questions) {
-            self.handle_group_answer(number, position, request.refuse(GroupError::Unavailable));
+            self.handle_group_response(number, position, request.refuse(GroupError::Unavailable));
         }
         self.abandon_group_requests(now.mono, effects);
     }

@@ -96,10 +96,10 @@ mod tests {
         let token = write.expect("it leaves for the log");
         host.handle(now, Event::File { token, result: Ok(FileOutcome::Done) }, &mut effects);
         host.poll_awaited(now, &mut effects);
-        let is_answered = effects.iter().any(|effect| match effect {
+        let has_response = effects.iter().any(|effect| match effect {
             Effect::Send { connection: to, .. } => *to == connection,
             _ => false,
         });
-        assert!(is_answered, "{effects:?}");
+        assert!(has_response, "{effects:?}");
     }
 }

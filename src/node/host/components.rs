@@ -13,7 +13,7 @@ use super::audit::Audit;
 use super::congestion::Congestion;
 use super::connection::Connection;
 use super::frame_budget::FrameRoom;
-use super::incremental_responses::LongAnswers;
+use super::incremental_responses::IncrementalResponses;
 use super::lending::Lending;
 use super::logins::LoginDesk;
 use super::node_info::EncryptionTold;
@@ -62,7 +62,7 @@ pub(crate) struct Clients {
     pub(crate) frame_room: FrameRoom,
     pub(crate) slow_clients: SlowClients,
     pub(crate) wrong_ports: WrongPorts,
-    pub(crate) long_answers: LongAnswers,
+    pub(crate) incremental_responses: IncrementalResponses,
 }
 
 /// Authentication, and the audit log.

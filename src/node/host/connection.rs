@@ -27,9 +27,9 @@ use super::stages::ProduceTimes;
 use crate::data::fetch_order::FetchOrder;
 
 /// Maximum number of outstanding requests per connection.
-const ANSWERS_MAX: usize = 256;
+const PENDING_RESPONSES_MAX: usize = 256;
 /// Bytes of pending responses at which the broker stops reading from a connection.
-const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Frames of at least this size are received directly into a dedicated buffer.
 const LARGE_FRAME_BYTES: usize = 16 * 1024;
 /// Maximum frame size before hello and authentication, so that unauthenticated clients get no large buffers.
@@ -179,8 +179,8 @@ impl Connection {
         self.phase != Phase::Closing
             && self.long_request.is_none()
             && self.standing.muted_until.is_none()
-            && self.answers.len() < ANSWERS_MAX
-            && self.due_bytes < ANSWER_BYTES_MAX
+            && self.answers.len() < PENDING_RESPONSES_MAX
+            && self.due_bytes < RESPONSE_BYTES_MAX
     }
 
     /// Returns the number of bytes received but not yet processed, excluding those that the event loop holds.
@@ -367,16 +367,16 @@ impl Connection {
         }
         let (mut segments, mut sending, mut bytes) = (Vec::new(), Vec::new(), 0);
         while let Some(Some(answer)) = self.answers.front() {
-            let (answer_segments, answer_bytes) = (answer.segments().len(), answer.bytes());
-            let full =
-                segments.len() + answer_segments > SEND_SEGMENTS_MAX || bytes + answer_bytes > SEND_BYTES_MAX;
+            let (response_segments, response_bytes) = (answer.segments().len(), answer.bytes());
+            let full = segments.len() + response_segments > SEND_SEGMENTS_MAX
+                || bytes + response_bytes > SEND_BYTES_MAX;
             if full && !segments.is_empty() {
                 break;
             }
             let answer = self.answers.pop_front().flatten();
             self.first_place += 1;
-            bytes += answer_bytes;
-            self.due_bytes -= answer_bytes;
+            bytes += response_bytes;
+            self.due_bytes -= response_bytes;
             for Segment { bytes, owner, times } in answer.into_iter().flat_map(Answer::into_segments) {
                 segments.push(bytes);
                 sending.push(Sending { owner, times });
@@ -558,7 +558,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_untaken_after_a_while() {
+    fn response_counts_as_unread_after_a_while() {
         let mut budget = FrameRoom::new(FRAME_BYTES_MAX_DEFAULT);
         let mut connection = connection(0);
         let key = connection.reserve_answer();

@@ -15,7 +15,7 @@ use super::dispatch::Flow;
 use super::requester::Requester;
 
 /// A response that is built incrementally.
-pub(crate) trait LongAnswer: Debug {
+pub(crate) trait IncrementalResponse: Debug {
     /// Continues within the allowance, and returns the response once it is complete.
     fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>>;
 
@@ -28,11 +28,11 @@ const SHARE_STEPS: usize = 250;
 
 /// The incomplete responses of one shard, served round-robin.
 #[derive(Debug, Default)]
-pub(crate) struct LongAnswers {
-    begun: VecDeque<(AnswerKey, Box<dyn LongAnswer>)>,
+pub(crate) struct IncrementalResponses {
+    begun: VecDeque<(AnswerKey, Box<dyn IncrementalResponse>)>,
 }
 
-impl LongAnswers {
+impl IncrementalResponses {
     /// Returns the memory that the partial responses hold.
     pub(crate) fn bytes(&self) -> usize {
         self.begun.iter().map(|(_, answer)| answer.bytes()).sum()
@@ -46,16 +46,24 @@ impl LongAnswers {
 
 impl ShardHost {
     /// Responds incrementally to the request that is being processed.
-    pub(crate) fn answer_in_pieces(&mut self, from: &Requester, answer: impl LongAnswer + 'static) -> Flow {
+    pub(crate) fn respond_incrementally(
+        &mut self,
+        from: &Requester,
+        answer: impl IncrementalResponse + 'static,
+    ) -> Flow {
         if let Some(connection) = self.clients.connections.get_mut(&from.connection) {
             let key = connection.reserve_answer();
-            self.make_answer(key, answer);
+            self.build_incremental_response(key, answer);
         }
         Flow::Next
     }
 
     /// Builds a response: immediately if this iteration's budget allows, otherwise over the following iterations.
-    pub(crate) fn make_answer(&mut self, key: AnswerKey, mut answer: impl LongAnswer + 'static) {
+    pub(crate) fn build_incremental_response(
+        &mut self,
+        key: AnswerKey,
+        mut answer: impl IncrementalResponse + 'static,
+    ) {
         let mut left = self.clients.turns.left();
         let made = self.go_on_with(&mut answer, &mut left);
         self.clients.turns.set_left(left);
@@ -66,12 +74,12 @@ impl ShardHost {
                     .connections
                     .entry(key.connection)
                     .and_modify(|connection| connection.wait_for(key));
-                self.clients.long_answers.begun.push_back((key, Box::new(answer)));
+                self.clients.incremental_responses.begun.push_back((key, Box::new(answer)));
             }
         }
     }
 
-    fn go_on_with(&self, answer: &mut dyn LongAnswer, left: &mut Allowance) -> Option<Vec<Segment>> {
+    fn go_on_with(&self, answer: &mut dyn IncrementalResponse, left: &mut Allowance) -> Option<Vec<Segment>> {
         let mut share = left.share(SHARE_STEPS);
         let made = if share.is_left() { answer.go_on(self, &mut share) } else { None };
         left.put_back(share);
@@ -79,10 +87,10 @@ impl ShardHost {
     }
 
     /// Continues the incomplete responses within the budget of one iteration.
-    pub(crate) fn poll_long_answers(&mut self) {
+    pub(crate) fn poll_incremental_responses(&mut self) {
         let mut left = Allowance::new(self.clients.turns.steps());
         while left.is_left()
-            && let Some((key, mut answer)) = self.clients.long_answers.begun.pop_front()
+            && let Some((key, mut answer)) = self.clients.incremental_responses.begun.pop_front()
         {
             // The client has disconnected.
             if !self.clients.connections.contains_key(&key.connection) {
@@ -90,7 +98,7 @@ impl ShardHost {
             }
             match self.go_on_with(&mut *answer, &mut left) {
                 Some(segments) => self.answer(key, segments),
-                None => self.clients.long_answers.begun.push_back((key, answer)),
+                None => self.clients.incremental_responses.begun.push_back((key, answer)),
             }
         }
     }

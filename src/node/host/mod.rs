@@ -95,7 +95,7 @@ use faults::Faults;
 use former_logs::FormerLogRemoval;
 pub use former_logs::FormerLogs;
 use frame_budget::FrameRoom;
-use incremental_responses::LongAnswers;
+use incremental_responses::IncrementalResponses;
 use kafka_settings::KafkaSettings;
 pub use lending::LENT_BYTES_MAX_DEFAULT;
 use lending::Lending;
@@ -226,7 +226,7 @@ impl ShardHost {
                 slow_clients: SlowClients::default(),
                 wrong_ports: WrongPorts::default(),
                 turns: Turns::default(),
-                long_answers: LongAnswers::default(),
+                incremental_responses: IncrementalResponses::default(),
                 touched: Vec::new(),
                 resumed: Vec::new(),
             },
@@ -357,7 +357,7 @@ impl ShardHost {
             }
             Some(&mut Waiting::PeerProduce { peer, request: theirs, append_time }) => {
                 self.requests.remove(request);
-                self.state.answer_peer(peer, theirs, append_time, result);
+                self.state.respond_to_forwarded_produce(peer, theirs, append_time, result);
             }
             Some(Waiting::LocalTasks(_)) => self.handle_records_deleted(request, part, result, effects),
             Some(Waiting::Change) => {
@@ -505,7 +505,7 @@ impl Host for ShardHost {
         self.clients.cut_off_slow_clients(now.mono, effects);
         self.cut_off_strangers(now.mono, effects);
         self.access.audit.tell(now.mono);
-        self.poll_long_answers();
+        self.poll_incremental_responses();
         self.clients.poll_touched(now.mono, effects);
         while let Some(id) = self.clients.frame_room.poll_admitted(now.mono) {
             self.clients.poll_connection(now.mono, id, effects);
@@ -537,7 +537,7 @@ impl Host for ShardHost {
             self.clients.slow_clients.deadline(),
             self.groups.deadline(),
             self.transactions.deadline(),
-            self.clients.long_answers.deadline(),
+            self.clients.incremental_responses.deadline(),
             self.metadata_work.adjusting.deadline(),
             self.metadata_work.leaving.deadline(),
             self.data.lookings.deadline(),

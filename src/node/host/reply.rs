@@ -25,7 +25,7 @@ use crate::data::list_offsets::Listed;
 use crate::data::partition_tasks::TaskResult;
 use crate::data::{FetchedPart, ProducedPart};
 use crate::host::components::Clients;
-use crate::kafka::form::{answer_kafka_decisions, answer_kafka_reports};
+use crate::kafka::form::{respond_with_kafka_decisions, respond_with_kafka_reports};
 use crate::kafka::sasl::answer_kafka_login;
 use crate::native::permissions::without_hidden_offsets;
 use crate::native::stats::native_reports;
@@ -72,18 +72,18 @@ impl Form {
     }
 
     /// Records the response to the next per-group request.
-    pub(crate) fn tell_of_group(&mut self, answer: &groups::Answer, judge: Judge<'_>) {
+    pub(crate) fn record_group_response(&mut self, answer: &groups::Answer, judge: Judge<'_>) {
         match self {
             Self::Native(form) => unreachable!("{form:?} asks one question"),
-            Self::Kafka(form) => form.tell_of_group(answer, judge),
+            Self::Kafka(form) => form.record_group_response(answer, judge),
         }
     }
 
     /// Returns the full response once all per-group requests have completed.
-    pub(crate) fn told_of_groups(self) -> Vec<Segment> {
+    pub(crate) fn finish_group_responses(self) -> Vec<Segment> {
         match self {
             Self::Native(form) => unreachable!("{form:?} asks one question"),
-            Self::Kafka(form) => form.told_of_groups(),
+            Self::Kafka(form) => form.finish_group_responses(),
         }
     }
 
@@ -111,16 +111,16 @@ impl Form {
 
 impl ShardHost {
     /// Responds to a produce request whose batches have completed.
-    pub(crate) fn answer_produced(&mut self, reply: Reply, parts: Vec<ProducedPart>, times: ProduceTimes) {
+    pub(crate) fn respond_produced(&mut self, reply: Reply, parts: Vec<ProducedPart>, times: ProduceTimes) {
         let bytes = match reply.form {
             Form::Native(form) => form.produced(parts),
             Form::Kafka(form) => form.produced(parts, self.throttle_time_ms(reply.key.connection)),
         };
-        self.clients.answer_timed(reply.key, bytes, Some(times));
+        self.clients.respond_timed(reply.key, bytes, Some(times));
     }
 
     /// Responds to a fetch with the records that were read.
-    pub(crate) fn answer_fetched(&mut self, reply: Reply, mut parts: Vec<(FetchedPart, Vec<Segment>)>) {
+    pub(crate) fn respond_fetched(&mut self, reply: Reply, mut parts: Vec<(FetchedPart, Vec<Segment>)>) {
         let connection = self.clients.connections.get_mut(&reply.key.connection);
         if connection.is_some_and(|connection| core::mem::take(&mut connection.admission.is_fetch_void)) {
             let withheld = parts.iter_mut().flat_map(|(part, segments)| {
@@ -141,20 +141,20 @@ impl ShardHost {
     }
 
     /// Responds once the controller has decided on all of a request's commands and every shard has applied them.
-    pub(crate) fn answer_decisions(&mut self, reply: Reply, decisions: Vec<Decision>) {
+    pub(crate) fn respond_decisions(&mut self, reply: Reply, decisions: Vec<Decision>) {
         match reply.form {
             Form::Native(form) => {
                 // The client may have disconnected.
                 let Some(from) = self.clients.requester(reply.key.connection) else { return };
                 let bytes = native_decision(self.authorizer(), from, form, decisions);
-                self.clients.answer_own(reply.key, bytes);
+                self.clients.respond_owned(reply.key, bytes);
             }
-            Form::Kafka(form) => answer_kafka_decisions(self, reply.key, form, decisions),
+            Form::Kafka(form) => respond_with_kafka_decisions(self, reply.key, form, decisions),
         }
     }
 
     /// Responds to a transaction request once all its parts have results.
-    pub(crate) fn answer_transactions(&mut self, reply: Reply, mut responses: Vec<TransactionAnswer>) {
+    pub(crate) fn respond_transactions(&mut self, reply: Reply, mut responses: Vec<TransactionAnswer>) {
         // The client may have disconnected.
         let Some(from) = self.clients.requester(reply.key.connection) else { return };
         let judge = self.authorizer().judge();
@@ -168,32 +168,32 @@ impl ShardHost {
             Form::Native(form) => form.transactions(responses),
             Form::Kafka(form) => form.transactions(responses),
         };
-        self.clients.answer_own(reply.key, bytes);
+        self.clients.respond_owned(reply.key, bytes);
     }
 
     /// Responds to a single-group request with the coordinator's response.
-    pub(crate) fn answer_group(&mut self, reply: Reply, answer: groups::Answer) {
+    pub(crate) fn respond_group(&mut self, reply: Reply, answer: groups::Answer) {
         let bytes = match reply.form {
             Form::Native(form) => {
-                let bytes = form.group_answer(answer);
-                return self.answer_group_frame(reply.key, bytes);
+                let bytes = form.encode_group_response(answer);
+                return self.respond_group_frame(reply.key, bytes);
             }
             Form::Kafka(form) => {
                 // The client may have disconnected.
                 let Some(from) = self.clients.requester(reply.key.connection) else { return };
-                form.group_answer(answer, kafka::Sight::new(self.authorizer().judge(), from))
+                form.encode_group_response(answer, kafka::Sight::new(self.authorizer().judge(), from))
             }
         };
-        self.clients.answer_own(reply.key, bytes);
+        self.clients.respond_owned(reply.key, bytes);
     }
 
     /// Responds to a native client's group request with an encoded frame, which may come from another node.
-    pub(crate) fn answer_group_frame(&mut self, key: AnswerKey, frame: Bytes) {
+    pub(crate) fn respond_group_frame(&mut self, key: AnswerKey, frame: Bytes) {
         let frame = match self.clients.requester(key.connection) {
             Some(from) => without_hidden_offsets(self.authorizer(), from, frame),
             None => frame,
         };
-        self.clients.answer_own(key, frame);
+        self.clients.respond_owned(key, frame);
     }
 
     /// Responds once a password has been checked, with the user or the reason for the rejection.
@@ -206,51 +206,51 @@ impl ShardHost {
         match reply.form {
             Form::Native(form) => {
                 let stamp = known.map(|user| login_stamp(self.authorizer(), &user).unwrap_or_default());
-                self.clients.answer_own(reply.key, form.password_checked(stamp));
+                self.clients.respond_owned(reply.key, form.password_checked(stamp));
             }
             Form::Kafka(form) => answer_kafka_login(self, now, reply.key, form, known.map(drop)),
         }
     }
 
     /// Responds with the reports gathered from the shards.
-    pub(crate) fn answer_reports(&mut self, reply: Reply, question: Question, reports: ShardReports) {
+    pub(crate) fn respond_reports(&mut self, reply: Reply, question: Question, reports: ShardReports) {
         match reply.form {
             Form::Native(form) => {
                 // The client has disconnected.
                 let Some(from) = self.clients.requester(reply.key.connection) else { return };
                 let bytes = native_reports(self.authorizer(), from, form, question, reports);
-                self.clients.answer_own(reply.key, bytes);
+                self.clients.respond_owned(reply.key, bytes);
             }
-            Form::Kafka(form) => answer_kafka_reports(self, reply.key, form, reports),
+            Form::Kafka(form) => respond_with_kafka_reports(self, reply.key, form, reports),
         }
     }
 }
 
 impl Clients {
     /// Responds to an offset lookup.
-    pub(crate) fn answer_offsets(&mut self, reply: Reply, parts: Vec<Listed>) {
+    pub(crate) fn respond_offsets(&mut self, reply: Reply, parts: Vec<Listed>) {
         let bytes = match reply.form {
             Form::Native(form) => form.offsets(parts),
             Form::Kafka(form) => form.offsets(parts),
         };
-        self.answer_own(reply.key, bytes);
+        self.respond_owned(reply.key, bytes);
     }
 
     /// Responds with the results of partition tasks.
-    pub(crate) fn answer_tasks(&mut self, reply: Reply, results: Vec<TaskResult>) {
+    pub(crate) fn respond_tasks(&mut self, reply: Reply, results: Vec<TaskResult>) {
         let bytes = match reply.form {
             Form::Native(form) => unreachable!("partitions have nothing to do for {form:?}"),
             Form::Kafka(form) => form.tasks(results),
         };
-        self.answer_own(reply.key, bytes);
+        self.respond_owned(reply.key, bytes);
     }
 
     /// Responds with a newly allocated producer ID, or with the reason why none is available.
-    pub(crate) fn answer_producer(&mut self, reply: Reply, producer: Result<ProducerId, &Refusal>) {
+    pub(crate) fn respond_producer_id(&mut self, reply: Reply, producer: Result<ProducerId, &Refusal>) {
         let bytes = match reply.form {
             Form::Native(form) => form.producer(producer),
             Form::Kafka(form) => form.producer(producer),
         };
-        self.answer_own(reply.key, bytes);
+        self.respond_owned(reply.key, bytes);
     }
 }

@@ -146,7 +146,7 @@ impl ShardHost {
             let StatsGather { reply, question, mut reports, .. } = gather;
             reports.stats.sort_by_key(|stats| stats.shard);
             reports.stages.sort_by_key(|stages| stages.shard);
-            self.answer_reports(reply, question, reports);
+            self.respond_reports(reply, question, reports);
         }
     }
 
@@ -331,7 +331,7 @@ impl Clients {
             let is_in_room = self.frame_room.is_held_by(id);
             connection.made_bytes() + if is_in_room { 0 } else { connection.received_bytes() }
         });
-        let bytes = held.sum::<usize>() + self.long_answers.bytes();
+        let bytes = held.sum::<usize>() + self.incremental_responses.bytes();
         MemoryOwner { name: "connections", bytes, bytes_max: None }
     }
 }

@@ -108,7 +108,7 @@ pub(super) fn refuse_version(clients: &mut Clients, asked: &Asked<'_>, row: &Row
     }
     let response = ApiVersionsResponse::unsupported(&row.versions);
     let bytes = response.encode(asked.header.correlation_id, 0).into_bytes();
-    clients.answer_at_once(asked.from.connection, bytes);
+    clients.respond_immediately(asked.from.connection, bytes);
     Ok(Flow::Next)
 }
 

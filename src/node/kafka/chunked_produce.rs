@@ -181,7 +181,7 @@ fn answer_portions(host: &mut ShardHost, now: Mono, id: ConnectionId) {
         topics.produced(results, host.throttle_time_ms(id)).encode(correlation_id, version).into_bytes();
     if let Some(connection) = host.clients.connections.get(&id) {
         let times = ProduceTimes { arrived: connection.arrived(), settled: now };
-        host.clients.answer_timed(key, bytes, Some(times));
+        host.clients.respond_timed(key, bytes, Some(times));
     }
 }
 

@@ -17,7 +17,7 @@ use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
 use crate::host::dispatch::Flow;
-use crate::host::incremental_responses::LongAnswer;
+use crate::host::incremental_responses::IncrementalResponse;
 use crate::host::mail::Mail;
 
 /// Selects the entities to describe.
@@ -46,7 +46,7 @@ pub(super) fn kafka_describe_quotas(
     Ok(match Filter::of(&asked.decode()?) {
         Ok(filter) => {
             let form = asked.form(super::form::Kept::Nothing);
-            host.answer_in_pieces(
+            host.respond_incrementally(
                 asked.from,
                 QuotaListBuilder { form, filter, last: None, entries: Vec::new() },
             )
@@ -114,7 +114,7 @@ impl Filter {
     }
 }
 
-impl LongAnswer for QuotaListBuilder {
+impl IncrementalResponse for QuotaListBuilder {
     fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>> {
         while left.is_left() {
             left.spend(1);

@@ -108,7 +108,7 @@ pub(super) fn kafka_describe_log_dirs(
 }
 
 /// Sends the response once all shards have reported their partition sizes.
-pub(super) fn answer_sizes(
+pub(super) fn respond_with_sizes(
     host: &mut ShardHost,
     key: AnswerKey,
     (version, correlation_id): (i16, i32),

@@ -134,7 +134,7 @@ pub(crate) fn poll_electing(host: &mut ShardHost, now: Mono) {
             let elected: Vec<Outcome> = awaited(&electing.outcomes).map(outcome).collect();
             host.access.audit.finish_each(electing.change, elected);
             let bytes = electing.form.encode(&elect_leaders_response(&host.state, electing.outcomes));
-            host.clients.answer_own(electing.key, bytes);
+            host.clients.respond_owned(electing.key, bytes);
         }
     }
 }

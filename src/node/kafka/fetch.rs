@@ -138,7 +138,7 @@ impl Topics {
                 },
             };
         let topic = |topic: &'a Topic, partitions| FetchableTopicResponse {
-            topic: topic.told_name(),
+            topic: topic.response_name(),
             topic_id: topic.id,
             partitions,
         };
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_no_larger_than_its_consumer_takes_it_however_many_shards_have_something() {
+    fn response_respects_max_bytes_however_many_shards_have_records() {
         let mut client = Client::new(4);
         client.create("orders", 8);
         let value = "x".repeat(1_000);

@@ -14,7 +14,7 @@ use super::config_changes::Changing;
 use super::create_partitions::Raising;
 use super::create_topics::Creating;
 use super::delete_topics::Deleting;
-use super::describe_log_dirs::answer_sizes;
+use super::describe_log_dirs::respond_with_sizes;
 use super::describe_quorum::quorum;
 use super::groups::Named;
 use super::list_groups::Filter;
@@ -161,7 +161,7 @@ impl Form {
 }
 
 /// Responds to a request once the shards have sent the reports it needs.
-pub(crate) fn answer_kafka_reports(
+pub(crate) fn respond_with_kafka_reports(
     host: &mut ShardHost,
     key: AnswerKey,
     mut form: Form,
@@ -169,20 +169,20 @@ pub(crate) fn answer_kafka_reports(
 ) {
     match form.take_saved_request() {
         Kept::LogDirs(wanted) => {
-            answer_sizes(host, key, (form.version, form.correlation_id), wanted, reports.sizes);
+            respond_with_sizes(host, key, (form.version, form.correlation_id), wanted, reports.sizes);
         }
         Kept::Quorum(brokers) => {
             let mut log = reports.metadata;
             log.replicas.extend(reports.replicas);
             let bytes = form.encode(&quorum(&host.state, &brokers, &log));
-            host.clients.answer_own(key, bytes);
+            host.clients.respond_owned(key, bytes);
         }
         kept => unreachable!("shards have nothing to tell for {kept:?}"),
     }
 }
 
 /// Responds once the controller has decided on all commands of a request and every shard knows the result.
-pub(crate) fn answer_kafka_decisions(
+pub(crate) fn respond_with_kafka_decisions(
     host: &mut ShardHost,
     key: AnswerKey,
     form: Form,
@@ -219,5 +219,5 @@ pub(crate) fn answer_kafka_decisions(
         Kept::DeleteAcls(deleting) => form.encode(&deleting.response(&decisions)),
         kept => unreachable!("no decision is asked for by {kept:?}"),
     };
-    host.clients.answer_own(key, bytes);
+    host.clients.respond_owned(key, bytes);
 }

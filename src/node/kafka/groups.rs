@@ -97,15 +97,16 @@ pub(super) fn kafka_ask_unless(
     let Some(refusal) = refusal else {
         return Ok(host.ask_group(context.now, context.from, context.keep(kept), request, None, effects));
     };
-    let bytes =
-        context.form(kept).group_answer(request.refuse(refusal), sight(host.authorizer(), context.from));
-    host.clients.answer_at_once(context.from.connection, bytes);
+    let bytes = context
+        .form(kept)
+        .encode_group_response(request.refuse(refusal), sight(host.authorizer(), context.from));
+    host.clients.respond_immediately(context.from.connection, bytes);
     Ok(Flow::Next)
 }
 
 impl Form {
     /// Encodes the coordinator's response, limited to what the client is authorized to see.
-    pub(crate) fn group_answer(self, answer: Answer, sight: Sight<'_>) -> Bytes {
+    pub(crate) fn encode_group_response(self, answer: Answer, sight: Sight<'_>) -> Bytes {
         match (&self.kept, answer) {
             (Kept::Member, Answer::Join(joined)) => {
                 self.encode(&join_group::response(self.version, joined.as_ref()))

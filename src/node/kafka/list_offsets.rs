@@ -73,8 +73,10 @@ impl Topics {
                 ListOffsetsPartitionResponse { partition_index, error_code, ..Default::default() }
             }
         };
-        let topic =
-            |topic: &'a Topic, partitions| ListOffsetsTopicResponse { name: topic.told_name(), partitions };
+        let topic = |topic: &'a Topic, partitions| ListOffsetsTopicResponse {
+            name: topic.response_name(),
+            partitions,
+        };
         ListOffsetsResponse { topics: self.answers(parts, partition, topic), ..Default::default() }
     }
 }

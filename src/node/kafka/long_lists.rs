@@ -9,7 +9,7 @@ use super::Asked;
 use crate::host::ShardHost;
 use crate::host::connection::{AnswerKey, Segment};
 use crate::host::dispatch::Flow;
-use crate::host::incremental_responses::LongAnswer;
+use crate::host::incremental_responses::IncrementalResponse;
 
 /// The number of partitions whose encoding counts as one step of work.
 pub(super) const PARTITIONS_A_STEP: usize = 4;
@@ -45,7 +45,7 @@ impl<L: LongList> Listing<L> {
     }
 }
 
-impl<L: LongList> LongAnswer for Listing<L> {
+impl<L: LongList> IncrementalResponse for Listing<L> {
     fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>> {
         while left.is_left() {
             if !self.list.tell_next(host, &mut self.told, left) {
@@ -65,7 +65,7 @@ impl<L: LongList> LongAnswer for Listing<L> {
 /// Responds to a request with a list.
 pub(super) fn respond_with_list(host: &mut ShardHost, context: &Asked<'_>, list: impl LongList) -> Flow {
     let RequestHeader { version, correlation_id, .. } = context.header;
-    host.answer_in_pieces(context.from, Listing::new(version, correlation_id, list))
+    host.respond_incrementally(context.from, Listing::new(version, correlation_id, list))
 }
 
 /// Responds with a list in a response slot that is already reserved.
@@ -76,7 +76,7 @@ pub(super) fn answer_list(
     correlation_id: i32,
     list: impl LongList,
 ) {
-    host.make_answer(key, Listing::new(version, correlation_id, list));
+    host.build_incremental_response(key, Listing::new(version, correlation_id, list));
 }
 
 #[cfg(test)]
@@ -153,10 +153,13 @@ mod tests {
         let connection = client.node.connect(0, Listener::Kafka);
         client.send(connection, VERSION, &MetadataRequest { topics: None, ..Default::default() });
         let (now, host) = (client.node.now, client.node.shard_mut(0));
-        assert!(host.clients.long_answers.bytes() > 0);
+        assert!(host.clients.incremental_responses.bytes() > 0);
         let mut effects = Vec::new();
         host.handle(now, Event::Closed { connection, unsent: Vec::new() }, &mut effects);
         host.finish_turn(now, &mut effects);
-        assert_eq!((host.clients.long_answers.bytes(), host.clients.long_answers.deadline()), (0, None));
+        assert_eq!(
+            (host.clients.incremental_responses.bytes(), host.clients.incremental_responses.deadline()),
+            (0, None)
+        );
     }
 }

@@ -270,7 +270,7 @@ fn handle_kafka_frame(
 /// Responds to a request immediately.
 fn respond<'a, T: Response<'a>>(clients: &mut Clients, asked: &Asked<'_>, response: &T) -> Flow {
     let RequestHeader { correlation_id, version, .. } = asked.header;
-    clients.answer_at_once(asked.from.connection, response.encode(correlation_id, version).into_bytes());
+    clients.respond_immediately(asked.from.connection, response.encode(correlation_id, version).into_bytes());
     Flow::Next
 }
 

@@ -161,13 +161,13 @@ impl Form {
     }
 
     /// Adds the next group's result to the response.
-    pub(crate) fn tell_of_group(&mut self, answer: &Answer, judge: Judge<'_>) {
+    pub(crate) fn record_group_response(&mut self, answer: &Answer, judge: Judge<'_>) {
         let version = self.version;
         self.several_groups().tell(version, answer, judge);
     }
 
     /// Encodes the response once all groups have been added.
-    pub(crate) fn told_of_groups(mut self) -> Vec<Segment> {
+    pub(crate) fn finish_group_responses(mut self) -> Vec<Segment> {
         let Kept::SeveralGroups(groups) = self.take_saved_request() else {
             unreachable!("only those are told of one by one")
         };

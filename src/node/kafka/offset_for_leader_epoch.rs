@@ -56,7 +56,7 @@ impl Topics {
             Err(error_code) => EpochEndOffset { partition, error_code, ..Default::default() },
         };
         let topic = |topic: &'a Topic, partitions| OffsetForLeaderTopicResult {
-            topic: topic.told_name(),
+            topic: topic.response_name(),
             partitions,
         };
         OffsetForLeaderEpochResponse { topics: self.answers(parts, partition, topic), ..Default::default() }

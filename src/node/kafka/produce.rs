@@ -67,7 +67,7 @@ pub(super) fn kafka_produce(
         -1 => Acks::All,
         _ => {
             (0..topics.partitions()).for_each(|place| topics.refuse(place, KafkaError::InvalidRequiredAcks));
-            return Ok(answer_refused(host, context, Acks::All, &topics));
+            return Ok(respond_all_refused(host, context, Acks::All, &topics));
         }
     };
     topics.refuse_unknown(code_of(host.state.why_unknown()));
@@ -86,7 +86,7 @@ pub(super) fn kafka_produce(
     let sender = sender_of(context, &request);
     let parts = accepted_parts(&topics, &request, sender.as_ref());
     if parts.is_empty() {
-        return Ok(answer_refused(host, context, acks, &topics));
+        return Ok(respond_all_refused(host, context, acks, &topics));
     }
     if needs_portions(&host.state, &parts) {
         begin_portions(host, context, topics, acks);
@@ -120,7 +120,7 @@ fn keep_order(data: &mut DataPath, context: &Asked<'_>, topics: &mut Topics, req
 }
 
 /// Completes a request that has no batch left to append.
-fn answer_refused(host: &mut ShardHost, context: &Asked<'_>, acks: Acks, topics: &Topics) -> Flow {
+fn respond_all_refused(host: &mut ShardHost, context: &Asked<'_>, acks: Acks, topics: &Topics) -> Flow {
     // Leadership may have moved to another node since the request began to wait for capacity.
     host.data.congestion.forget(context.from.connection);
     host.charge_produced(context.now.mono, context.from.connection, context.body.len());
@@ -220,7 +220,7 @@ impl Topics {
             }
         };
         let topic = |topic: &'a Topic, partition_responses| TopicProduceResponse {
-            name: topic.told_name(),
+            name: topic.response_name(),
             partition_responses,
             ..Default::default()
         };

@@ -51,11 +51,11 @@ fn served(
     mut ask: impl FnMut(&mut Client, ConnectionId, bool) -> Option<bool>,
 ) -> [u32; 4] {
     let connections = [0, 1, 0, 1].map(|shard| client.node.connect(shard, Listener::Kafka));
-    let (mut served, mut is_answered) = ([0; 4], [true; 4]);
+    let (mut served, mut has_response) = ([0; 4], [true; 4]);
     for _ in 0..400 {
         for (place, &connection) in connections.iter().enumerate() {
-            let answer = ask(client, connection, is_answered[place]);
-            is_answered[place] = answer.is_some();
+            let answer = ask(client, connection, has_response[place]);
+            has_response[place] = answer.is_some();
             served[place] += u32::from(answer == Some(true));
         }
         client.node.pass(STEP);
@@ -73,8 +73,8 @@ fn assert_shared(served: [u32; 4]) {
 fn producers_on_all_shards_share_one_quota() {
     let (mut client, batch) = node();
     set(&mut client, "client-id=test", "producer_byte_rate", Some(50_000.0));
-    assert_shared(served(&mut client, |client, connection, is_answered| {
-        if is_answered {
+    assert_shared(served(&mut client, |client, connection, has_response| {
+        if has_response {
             client.send(connection, 11, &produce(&batch));
         }
         client.answer(connection, 11).map(|_| true)
@@ -86,8 +86,8 @@ fn consumers_on_all_shards_share_one_quota() {
     let (mut client, batch) = node();
     client.produce("orders", 0, &batch);
     set(&mut client, "user", "consumer_byte_rate", Some(50_000.0));
-    assert_shared(served(&mut client, |client, connection, is_answered| {
-        if is_answered {
+    assert_shared(served(&mut client, |client, connection, has_response| {
+        if has_response {
             client.send(connection, 12, &fetch());
         }
         let answer = client.answer(connection, 12)?;

@@ -143,7 +143,7 @@ pub(super) fn handle_bare_sasl(
             return Flow::Next;
         }
     };
-    context.clients.answer_at_once(from.connection, answer);
+    context.clients.respond_immediately(from.connection, answer);
     Flow::Next
 }
 
@@ -157,10 +157,10 @@ pub(crate) fn answer_kafka_login(
 ) {
     let Kept::Login { is_bare } = form.kept else { unreachable!("only logins wait for that") };
     match known {
-        Ok(()) if is_bare => host.clients.answer_own(key, bare(&[])),
-        Ok(()) => host.clients.answer_own(key, form.encode(&authenticated_response(&host.access, &[]))),
+        Ok(()) if is_bare => host.clients.respond_owned(key, bare(&[])),
+        Ok(()) => host.clients.respond_owned(key, form.encode(&authenticated_response(&host.access, &[]))),
         Err(refusal) if !is_bare && refusal != Refusal::NotNow => {
-            host.clients.answer_own(key, form.encode(&refused()));
+            host.clients.respond_owned(key, form.encode(&refused()));
         }
         // Either raw SASL cannot report the error, or the failure is temporary and gets no response.
         Err(_) => host.answer(key, Vec::new()),

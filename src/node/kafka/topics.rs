@@ -81,7 +81,7 @@ impl Topic {
     }
 
     /// Returns the name for use in a response.
-    pub(super) fn told_name(&self) -> Cow<'_, str> {
+    pub(super) fn response_name(&self) -> Cow<'_, str> {
         Cow::Borrowed(&self.name)
     }
 }

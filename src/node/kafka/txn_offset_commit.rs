@@ -85,7 +85,11 @@ impl Named {
     pub(super) fn committed_in_transaction(&self, results: &Results) -> TxnOffsetCommitResponse<'_> {
         // Producers recognize only one error code for an outdated consumer.
         let is_over = matches!(results, Err(GroupError::UnknownGroup | GroupError::StaleMemberEpoch));
-        self.told_to_producer(self.codes(if is_over { &Err(GroupError::StaleGeneration) } else { results }))
+        self.txn_commit_response(self.codes(if is_over {
+            &Err(GroupError::StaleGeneration)
+        } else {
+            results
+        }))
     }
 
     /// Builds the response for a request that the transaction coordinator has not approved.
@@ -98,10 +102,13 @@ impl Named {
             // The client has reached the right node and only needs to retry.
             _ => KafkaError::CoordinatorLoadInProgress,
         };
-        self.told_to_producer(self.codes_or(code))
+        self.txn_commit_response(self.codes_or(code))
     }
 
-    fn told_to_producer(&self, mut codes: impl Iterator<Item = KafkaError>) -> TxnOffsetCommitResponse<'_> {
+    fn txn_commit_response(
+        &self,
+        mut codes: impl Iterator<Item = KafkaError>,
+    ) -> TxnOffsetCommitResponse<'_> {
         let partition =
             |(partition_index, error_code)| TxnOffsetCommitResponsePartition { partition_index, error_code };
         let topic = |(name, partitions): &'_ (String, Vec<i32>)| TxnOffsetCommitResponseTopic {

@@ -82,8 +82,10 @@ pub(super) fn response<'a>(markers: &'a Markers, answers: &[Answer]) -> WriteTxn
         };
         WritableTxnMarkerPartitionResult { partition_index, error_code }
     };
-    let topic =
-        |topic: &'a Topic, partitions| WritableTxnMarkerTopicResult { name: topic.told_name(), partitions };
+    let topic = |topic: &'a Topic, partitions| WritableTxnMarkerTopicResult {
+        name: topic.response_name(),
+        partitions,
+    };
     let mut answers = answers.iter();
     let marker = |(producer_id, topics): &'a (i64, Topics)| WritableTxnMarkerResult {
         producer_id: *producer_id,

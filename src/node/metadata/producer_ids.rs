@@ -85,7 +85,7 @@ impl ShardHost {
             Ok(other) => unreachable!("asked for producer ids, got {other:?}"),
             Err(refusal) => {
                 for reply in core::mem::take(&mut self.metadata_work.producer_ids.waiting) {
-                    self.clients.answer_producer(reply, Err(&refusal));
+                    self.clients.respond_producer_id(reply, Err(&refusal));
                 }
             }
         }
@@ -96,7 +96,7 @@ impl ShardHost {
             && let Some(id) = self.metadata_work.producer_ids.left.next()
             && let Some(reply) = self.metadata_work.producer_ids.waiting.pop_front()
         {
-            self.clients.answer_producer(reply, Ok(ProducerId(id)));
+            self.clients.respond_producer_id(reply, Ok(ProducerId(id)));
         }
     }
 }

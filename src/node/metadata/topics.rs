@@ -77,7 +77,7 @@ impl ShardHost {
             self.send_command(number, command, effects);
             return;
         }
-        self.answer_decisions(pending.reply, pending.decided);
+        self.respond_decisions(pending.reply, pending.decided);
     }
 
     /// Handles a decision of the controller, which every shard already knows of.

@@ -47,9 +47,10 @@ pub(super) fn fence_native(
         }
         // `cluster health` fails if this is refused, but a real response would reveal topics and keys, so it is empty.
         Api::HotPartitions => {
-            host.clients.answer_at_once(from.connection, Form::of(frame).encode(&HotResponse::default()));
+            host.clients
+                .respond_immediately(from.connection, Form::of(frame).encode(&HotResponse::default()));
         }
-        _ => host.clients.answer_at_once(from.connection, Form::of(frame).refuse(&refusal)),
+        _ => host.clients.respond_immediately(from.connection, Form::of(frame).refuse(&refusal)),
     }
     true
 }

@@ -97,7 +97,7 @@ impl Form {
     }
 
     /// Encodes a coordinator's response. Every native request maps to exactly one group request.
-    pub(crate) fn group_answer(self, answer: Answer) -> Bytes {
+    pub(crate) fn encode_group_response(self, answer: Answer) -> Bytes {
         match answer {
             Answer::Join(joined) => self.encode(&joined_body(joined)),
             Answer::Sync(synced) => {

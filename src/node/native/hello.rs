@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn who_speaks_another_protocol_is_turned_away_without_an_answer() {
+    fn client_of_another_protocol_is_disconnected_without_a_response() {
         let mut node = TestNode::new(1, |host| host);
         let (native, http) = (hello(PROTOCOL_VERSION), b"GET / HTTP/1.1\r\n\r\n");
         // Shorter than the header of a native frame.

@@ -101,7 +101,7 @@ pub(super) fn native_recover(
     };
     match cluster_id.map(|cluster_id| host.accept_loss(cluster_id)) {
         Some(Err(words)) => {
-            host.clients.answer_at_once(from.connection, Form::of(frame).refuse(&invalid(words)));
+            host.clients.respond_immediately(from.connection, Form::of(frame).refuse(&invalid(words)));
             return Flow::Next;
         }
         Some(Ok(())) => tell_changed(from, "loss of replaced disks accepted"),
@@ -123,7 +123,7 @@ fn change_layout(
             host.ask_controller(from, Form::of(frame).into(), [Command::Layout(change)].into(), effects)
         }
         Err(refusal) => {
-            host.clients.answer_at_once(from.connection, Form::of(frame).refuse(&refusal));
+            host.clients.respond_immediately(from.connection, Form::of(frame).refuse(&refusal));
             Flow::Next
         }
     }

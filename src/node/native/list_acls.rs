@@ -9,7 +9,7 @@ use super::Form;
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
 use crate::host::dispatch::Flow;
-use crate::host::incremental_responses::LongAnswer;
+use crate::host::incremental_responses::IncrementalResponse;
 use crate::host::requester::Requester;
 
 /// The number of ACLs listed per step.
@@ -24,10 +24,10 @@ struct AclsBuilder {
 }
 
 pub(super) fn native_list_acls(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
-    host.answer_in_pieces(from, AclsBuilder { form: Form::of(frame), last: None, acls: Vec::new() })
+    host.respond_incrementally(from, AclsBuilder { form: Form::of(frame), last: None, acls: Vec::new() })
 }
 
-impl LongAnswer for AclsBuilder {
+impl IncrementalResponse for AclsBuilder {
     fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>> {
         let permissions = host.state.catalog.permissions();
         while left.is_left() {

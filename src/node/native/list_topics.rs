@@ -12,7 +12,7 @@ use super::topics::refuses_to_list;
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
 use crate::host::dispatch::Flow;
-use crate::host::incremental_responses::LongAnswer;
+use crate::host::incremental_responses::IncrementalResponse;
 use crate::host::requester::Requester;
 
 /// A response that is being built.
@@ -34,13 +34,13 @@ pub(super) fn native_list_topics(host: &mut ShardHost, from: &Requester, frame: 
         return Flow::Next;
     }
     let (form, internal) = (Form::of(frame), request.internal);
-    host.answer_in_pieces(
+    host.respond_incrementally(
         from,
         TopicListBuilder { form, from: from.clone(), internal, walk: TopicWalk::new(), topics: Vec::new() },
     )
 }
 
-impl LongAnswer for TopicListBuilder {
+impl IncrementalResponse for TopicListBuilder {
     fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>> {
         while left.is_left() {
             left.spend(1);

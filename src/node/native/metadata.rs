@@ -23,12 +23,12 @@ use crate::host::components::ShardState;
 use crate::host::connection::Segment;
 use crate::host::dispatch::Flow;
 use crate::host::error_codes::code_of;
-use crate::host::incremental_responses::LongAnswer;
+use crate::host::incremental_responses::IncrementalResponse;
 use crate::host::requester::Requester;
 use crate::host::views::Authorizer;
 
 /// Maximum number of partitions per response.
-const ANSWER_PARTITIONS_MAX: u64 = 200_000;
+const RESPONSE_PARTITIONS_MAX: u64 = 200_000;
 /// The number of partitions described per step.
 const PARTITIONS_A_STEP: usize = 8;
 
@@ -71,7 +71,10 @@ pub(super) fn native_metadata(host: &mut ShardHost, from: &Requester, frame: &Fr
     };
     let (topics, leaders) = (Vec::new(), with_leaders.then(Vec::new));
     let (form, asker) = (Form::of(frame), from.clone());
-    host.answer_in_pieces(from, MetadataBuilder { form, from: asker, left, topics, leaders, partitions: 0 })
+    host.respond_incrementally(
+        from,
+        MetadataBuilder { form, from: asker, left, topics, leaders, partitions: 0 },
+    )
 }
 
 impl MetadataBuilder {
@@ -112,13 +115,13 @@ impl MetadataBuilder {
     }
 
     fn is_too_much(&self) -> bool {
-        self.partitions > ANSWER_PARTITIONS_MAX
+        self.partitions > RESPONSE_PARTITIONS_MAX
     }
 
     fn finish(&mut self, state: &ShardState) -> Bytes {
         if self.is_too_much() {
             let message = format!(
-                "the response would have {} partitions, more than {ANSWER_PARTITIONS_MAX}; ask for fewer topics",
+                "the response would have {} partitions, more than {RESPONSE_PARTITIONS_MAX}; ask for fewer topics",
                 self.partitions
             );
             return self.form.refuse(&Refusal { reason: Reason::InvalidRequest, message });
@@ -134,7 +137,7 @@ impl MetadataBuilder {
     }
 }
 
-impl LongAnswer for MetadataBuilder {
+impl IncrementalResponse for MetadataBuilder {
     fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>> {
         while left.is_left() {
             left.spend(1);

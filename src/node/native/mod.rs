@@ -278,7 +278,7 @@ fn refuse_body(clients: &mut Clients, from: &Requester, frame: &Frame<'_>, error
 /// Responds to a request immediately.
 fn reply<T: Body>(clients: &mut Clients, from: &Requester, frame: &Frame<'_>, response: &T) -> Flow {
     let bytes = Form::of(frame).encode(response);
-    clients.answer_at_once(from.connection, bytes);
+    clients.respond_immediately(from.connection, bytes);
     Flow::Next
 }
 
@@ -291,5 +291,5 @@ fn refuse(
     code: ErrorCode,
     message: &str,
 ) {
-    clients.answer_at_once(from.connection, frame::encode_error(api, correlation, code, message));
+    clients.respond_immediately(from.connection, frame::encode_error(api, correlation, code, message));
 }

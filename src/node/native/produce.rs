@@ -49,7 +49,7 @@ pub(super) fn native_produce(
             Some(refusal) => Form::of(frame).refuse(&refusal),
             None => Form::of(frame).produced(Vec::new()),
         };
-        host.clients.answer_at_once(from.connection, response);
+        host.clients.respond_immediately(from.connection, response);
         return Flow::Next;
     }
     let acks = match check_request(request, frame.payload) {

@@ -14,7 +14,7 @@ use super::refuse;
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
 use crate::host::dispatch::Flow;
-use crate::host::incremental_responses::LongAnswer;
+use crate::host::incremental_responses::IncrementalResponse;
 use crate::host::mail::Mail;
 use crate::host::requester::Requester;
 
@@ -54,10 +54,10 @@ pub(super) fn native_alter_quota(
 }
 
 pub(super) fn native_list_quotas(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
-    host.answer_in_pieces(from, QuotasBuilder { form: Form::of(frame), last: None, quotas: Vec::new() })
+    host.respond_incrementally(from, QuotasBuilder { form: Form::of(frame), last: None, quotas: Vec::new() })
 }
 
-impl LongAnswer for QuotasBuilder {
+impl IncrementalResponse for QuotasBuilder {
     fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>> {
         while left.is_left() {
             left.spend(1);
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_taken_too_many_bytes_waits_for_the_next_answer() {
+    fn client_over_its_byte_quota_waits_for_the_next_response() {
         for key in ["producer_byte_rate", "consumer_byte_rate"] {
             let (mut node, connection) = limited(key, 1_000.0);
             let topic = node.shard(0).catalog().by_name("orders").unwrap().id;

@@ -82,7 +82,7 @@ impl Links {
 
     /// Notifies an applicant that it is admitted, unless it has disconnected.
     pub fn admit<M>(&mut self, connection: ConnectionId, admission: &Admission, effects: &mut Effects<M>) {
-        self.answer_applicant(connection, encode(Kind::Admitted, admission, []), effects);
+        self.respond_to_applicant(connection, encode(Kind::Admitted, admission, []), effects);
     }
 
     /// Notifies an applicant that it is rejected.
@@ -94,10 +94,10 @@ impl Links {
         effects: &mut Effects<M>,
     ) {
         let refusal = Refusal { reason: reason.number(), message };
-        self.answer_applicant(connection, encode(Kind::Refusal, &refusal, []), effects);
+        self.respond_to_applicant(connection, encode(Kind::Refusal, &refusal, []), effects);
     }
 
-    fn answer_applicant<M>(
+    fn respond_to_applicant<M>(
         &mut self,
         connection: ConnectionId,
         segments: Vec<bytes::Bytes>,

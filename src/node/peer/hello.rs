@@ -19,7 +19,7 @@ pub(super) const PORTS_OF_CLIENTS: &str = "; clients connect to the address of -
 
 impl Links {
     /// Handles input on an outgoing connection: the response to hello, or end of stream.
-    pub(super) fn handle_answer<M>(
+    pub(super) fn handle_response<M>(
         &mut self,
         now: Mono,
         to: Peer,
@@ -31,10 +31,10 @@ impl Links {
             self.hang_up(connection, effects);
             return self.lose(now, to, Loss::Closed);
         };
-        let answer = self.links.get_mut(&to).and_then(|link| link.handle_answer(bytes));
+        let answer = self.links.get_mut(&to).and_then(|link| link.handle_response(bytes));
         let validated = match answer.map(|answer| frame::split(answer, GREETING_BYTES_MAX)) {
             None | Some(Ok(None)) => Ok(None),
-            Some(Ok(Some((frame, _)))) => read_answer(&self.this, to, &frame).map(Some),
+            Some(Ok(Some((frame, _)))) => read_response(&self.this, to, &frame).map(Some),
             Some(Err(error)) => Err(not_a_node(&error)),
         };
         match validated {
@@ -205,7 +205,7 @@ impl Links {
 }
 
 /// Parses and validates a peer's response to hello.
-fn read_answer(this: &Introduction, to: Peer, frame: &frame::Frame<'_>) -> Result<Greeting, Refusal> {
+fn read_response(this: &Introduction, to: Peer, frame: &frame::Frame<'_>) -> Result<Greeting, Refusal> {
     let malformed = |error: frame::FrameError| not_a_node(&error);
     match Kind::from_number(frame.header.api) {
         Some(Kind::Welcome) => {

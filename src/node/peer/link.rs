@@ -172,7 +172,7 @@ impl Link {
 
     /// Buffers the response to hello and returns all of it so far. Returns `None` after the handshake, when a peer sends nothing more on
     /// this connection.
-    pub(super) fn handle_answer(&mut self, bytes: &[u8]) -> Option<&[u8]> {
+    pub(super) fn handle_response(&mut self, bytes: &[u8]) -> Option<&[u8]> {
         match &mut self.state {
             State::Greeting { answer, .. } => {
                 answer.extend_from_slice(bytes);

@@ -364,7 +364,7 @@ impl Links {
         effects: &mut Effects<M>,
     ) -> Option<Arrived<'a>> {
         if let Some(&to) = self.outgoing.get(&connection) {
-            self.handle_answer(now, to, connection, &data, effects);
+            self.handle_response(now, to, connection, &data, effects);
             return None;
         }
         let Some(incoming) = self.incoming.get_mut(&connection) else {

@@ -137,7 +137,7 @@ impl ShardHost {
             connection.wait_for(reply.key);
         }
         if missing == 0 {
-            self.answer_transactions(reply, Vec::new());
+            self.respond_transactions(reply, Vec::new());
             return Flow::Next;
         }
         let change = |question: &Addressed| {
@@ -163,7 +163,7 @@ impl ShardHost {
         Flow::Next
     }
 
-    pub(super) fn handle_client_answered(
+    pub(super) fn handle_response_for_client(
         &mut self,
         now: Now,
         number: RequestNumber,
@@ -189,7 +189,7 @@ impl ShardHost {
                     if let Some(offsets) = then {
                         self.access.audit.finish(offsets.1, Outcome::Rejected);
                     }
-                    self.answer_transactions(reply, answers);
+                    self.respond_transactions(reply, answers);
                 }
             }
         }

@@ -170,7 +170,7 @@ impl Transactions {
     }
 
     /// Queues a response for the requester that waits under `number`.
-    pub(crate) fn answer_number(&mut self, number: u64, answer: impl Into<Answer>) {
+    pub(crate) fn respond_by_number(&mut self, number: u64, answer: impl Into<Answer>) {
         let origin = self.origins.remove(&number).expect("each question is answered once");
         self.answer(origin, answer);
     }
@@ -213,7 +213,7 @@ impl ShardHost {
                 Task::Ask(origin, leader_request) => {
                     self.route_leader_request(now, origin, leader_request, effects)
                 }
-                Task::Answer(origin, answer) => self.route_answer(now, origin, answer, effects),
+                Task::Answer(origin, answer) => self.route_response(now, origin, answer, effects),
                 Task::TellGroups(origin, partition, marker) => {
                     let number = self.transactions.wait(origin);
                     self.tell_groups_of_marker(now, number, partition, &marker, effects);

@@ -26,7 +26,7 @@ pub(super) enum Refusal {
 
 impl ShardHost {
     /// Handles a response of the coordinator whose ids are stored in `log`.
-    pub(super) fn answer_for_coordinator(
+    pub(super) fn respond_for_coordinator(
         &mut self,
         now: Mono,
         log: PartitionId,
@@ -34,12 +34,12 @@ impl ShardHost {
         answer: Answer,
     ) {
         if !matches!(&answer, Answer::Refused(code, _) if !code.may_pass()) {
-            return self.transactions.answer_number(number, answer);
+            return self.transactions.respond_by_number(number, answer);
         }
         if let Some(Released { answer: Refusal::OfWish(number, answer), holds }) =
             self.hold_refusal(now, log, Refusal::OfWish(number, answer))
         {
-            self.transactions.answer_number(number, if holds { answer } else { Code::NotLeader.into() });
+            self.transactions.respond_by_number(number, if holds { answer } else { Code::NotLeader.into() });
         }
     }
 
@@ -83,7 +83,7 @@ impl ShardHost {
             match answer {
                 Refusal::OfWish(number, answer) => {
                     self.transactions
-                        .answer_number(number, if holds { answer } else { Code::NotLeader.into() });
+                        .respond_by_number(number, if holds { answer } else { Code::NotLeader.into() });
                 }
                 Refusal::OfBatch(ticket, reason) => {
                     self.complete(

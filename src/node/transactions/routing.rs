@@ -97,7 +97,7 @@ impl ShardHost {
     }
 
     /// Moves a response one hop back towards its requester.
-    pub(super) fn route_answer(
+    pub(super) fn route_response(
         &mut self,
         now: Now,
         origin: Origin,
@@ -106,7 +106,7 @@ impl ShardHost {
     ) {
         match origin {
             Origin::Client(number, position) => {
-                self.handle_client_answered(now, number, position, answer, effects)
+                self.handle_response_for_client(now, number, position, answer, effects)
             }
             Origin::Gate(key) => self.open_gate(now, key, &answer, effects),
             Origin::Coordinator(id, delivery) => {
@@ -143,7 +143,9 @@ impl ShardHost {
                 TransactionPost::Ask(number, leader_request) => {
                     self.transactions.tasks.push_back(Task::Ask(Origin::Shard(from, number), leader_request));
                 }
-                TransactionPost::Answer(number, answer) => self.transactions.answer_number(number, answer),
+                TransactionPost::Answer(number, answer) => {
+                    self.transactions.respond_by_number(number, answer)
+                }
             }
         }
     }
@@ -157,7 +159,7 @@ impl ShardHost {
     }
 
     /// Handles the response of another node.
-    pub(crate) fn handle_transaction_answered(&mut self, frame: &PeerFrame<'_>) {
+    pub(crate) fn handle_peer_transaction_response(&mut self, frame: &PeerFrame<'_>) {
         let Ok(TransactionAnswered { request, answer }) = frame::decode(frame.body) else { return };
         let is_transaction = |request: &RemoteRequest| matches!(request, RemoteRequest::Transaction(_));
         let pending =

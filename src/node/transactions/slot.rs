@@ -87,7 +87,7 @@ impl ShardHost {
             (Coordinator::new(epoch), store.partition(partition).map(Partition::end))
         });
         for (number, answer) in closed.into_values().flat_map(|slot| slot.state.close()) {
-            self.transactions.answer_number(number, answer);
+            self.transactions.respond_by_number(number, answer);
         }
     }
 
@@ -129,8 +129,8 @@ impl ShardHost {
         let refusal = refuse_timeout(&wish, self.transactions.timeout_max);
         match (self.serving_slot(now, partition, effects), refusal) {
             (Ok(coordinator), None) => coordinator.handle(now, number, id, wish),
-            (Ok(_), Some(refusal)) => self.transactions.answer_number(number, refusal),
-            (Err(code), _) => self.transactions.answer_number(number, code),
+            (Ok(_), Some(refusal)) => self.transactions.respond_by_number(number, refusal),
+            (Err(code), _) => self.transactions.respond_by_number(number, code),
         }
     }
 
@@ -166,7 +166,7 @@ impl ShardHost {
             self.deliver_marker(now.mono, id, delivery);
         }
         while let Some((number, answer)) = coordinator.poll_answer() {
-            self.answer_for_coordinator(now.mono, partition, number, answer);
+            self.respond_for_coordinator(now.mono, partition, number, answer);
         }
     }
 }

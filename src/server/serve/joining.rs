@@ -22,7 +22,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The timeout for connecting, and for the response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum size of a response.
-const ANSWER_BYTES_MAX: u32 = 64 << 10;
+const RESPONSE_BYTES_MAX: u32 = 64 << 10;
 
 /// Why a node was not admitted.
 enum Unadmitted {
@@ -123,7 +123,7 @@ fn exchange(stream: &mut (impl Read + Write), application: &Application) -> Resu
     stream.flush()?;
     let (mut response, mut chunk) = (Vec::new(), [0; 4_096]);
     loop {
-        let Some((frame, _)) = frame::split(&response, ANSWER_BYTES_MAX).map_err(|_| no_node())? else {
+        let Some((frame, _)) = frame::split(&response, RESPONSE_BYTES_MAX).map_err(|_| no_node())? else {
             match stream.read(&mut chunk)? {
                 0 => {
                     return Err(Unadmitted::Retriable(

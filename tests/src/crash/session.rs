@@ -10,7 +10,7 @@ use ringmain_wire::native::frame::{self, Api, Body, FRAME_BYTES_MAX_DEFAULT, Fra
 use ringmain_wire::native::messages::{ErrorBody, HelloRequest, HelloResponse};
 
 /// A broker that is up answers within this time, or is taken for hung.
-const ANSWER_AT_MOST: Duration = Duration::from_secs(30);
+const COMMAND_RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const READ_BYTES: usize = 64 * 1024;
 
 /// A greeted connection.
@@ -45,10 +45,10 @@ impl Session {
     /// Connects and greets; gives the shard map too.
     pub(crate) fn connect(address: SocketAddr) -> Result<(Self, HelloResponse), SessionError> {
         let connect = || -> io::Result<_> {
-            let socket = TcpStream::connect_timeout(&address, ANSWER_AT_MOST)?;
+            let socket = TcpStream::connect_timeout(&address, COMMAND_RESPONSE_TIMEOUT)?;
             socket.set_nodelay(true)?;
-            socket.set_read_timeout(Some(ANSWER_AT_MOST))?;
-            socket.set_write_timeout(Some(ANSWER_AT_MOST))?;
+            socket.set_read_timeout(Some(COMMAND_RESPONSE_TIMEOUT))?;
+            socket.set_write_timeout(Some(COMMAND_RESPONSE_TIMEOUT))?;
             Ok(socket)
         };
         let mut session = Self { socket: connect()?, received: Vec::new(), correlation: 0 };
@@ -164,7 +164,7 @@ impl fmt::Display for SessionError {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Lost(error) => write!(out, "the connection is lost: {error}"),
-            Self::Silent => write!(out, "no answer within {} s", ANSWER_AT_MOST.as_secs()),
+            Self::Silent => write!(out, "no answer within {} s", COMMAND_RESPONSE_TIMEOUT.as_secs()),
             Self::Frame(error) => write!(out, "the answer is none: {error}"),
             Self::WrongAnswer => out.write_str("the answer is to something else"),
             Self::Refused { error, message } => match ErrorCode::from_number(*error) {

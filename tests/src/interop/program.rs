@@ -13,7 +13,7 @@ use super::process::Process;
 use crate::skip::skip;
 
 /// Longest silence. Programs give up by themselves before that, and say so.
-const ANSWER_AT_MOST: Duration = Duration::from_secs(90);
+const COMMAND_RESPONSE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A client's program. Killed when dropped.
 #[derive(Debug)]
@@ -106,7 +106,7 @@ impl Program {
     pub(super) fn ask(&mut self, command: &Value) -> Result<Value, InteropError> {
         let name = self.client.name;
         self.process.say(&command.to_string());
-        let Some(answer) = self.process.hear(ANSWER_AT_MOST) else {
+        let Some(answer) = self.process.hear(COMMAND_RESPONSE_TIMEOUT) else {
             return Err(self.process.problem(&format!("does not answer {}", command["do"])));
         };
         let answer: Value = serde_json::from_str(&answer)

@@ -37,7 +37,7 @@ use crate::crash::session::Session;
 
 /// As many turns of more than 10 ms are too many.
 const LONG_TURNS: f64 = 1.0;
-const ANSWER_AT_MOST: Duration = Duration::from_secs(60);
+const COMMAND_RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 const COORDINATED_WITHIN: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// How long it is watched what follows when a topic is gone.
@@ -227,9 +227,9 @@ struct Crowd {
 impl Crowd {
     fn connect(broker: SocketAddr) -> Result<Self, SiegeError> {
         let connect = || {
-            let socket = TcpStream::connect_timeout(&broker, ANSWER_AT_MOST)?;
+            let socket = TcpStream::connect_timeout(&broker, COMMAND_RESPONSE_TIMEOUT)?;
             socket.set_nodelay(true)?;
-            socket.set_read_timeout(Some(ANSWER_AT_MOST))?;
+            socket.set_read_timeout(Some(COMMAND_RESPONSE_TIMEOUT))?;
             Ok(Self { socket, asked: 0 })
         };
         connect().map_err(SiegeError::io("connecting a crowd"))
@@ -311,7 +311,7 @@ impl Crowd {
         let ids: Vec<String> = (0..members).map(|number| format!("{group}-{number}")).collect();
         let mut told: Vec<(i32, Vec<TopicPartitions>)> = vec![(0, Vec::new()); members];
         let started = Stopwatch::start();
-        while started.left_of(ANSWER_AT_MOST).is_some() {
+        while started.left_of(COMMAND_RESPONSE_TIMEOUT).is_some() {
             let beats = ids.iter().zip(&told).map(|(id, told)| beat(group, id, told, reads));
             let answers = self.ask_all(beats, HEARTBEAT)?;
             for ((epoch, has), answer) in told.iter_mut().zip(&answers) {

@@ -20,7 +20,7 @@ const FIRST: usize = 16;
 const MEBIBYTES_EACH: f64 = 32.0 / 2_000.0;
 /// How long nothing is asked of the broker.
 const IDLE: Duration = Duration::from_secs(5);
-const ANSWER_AT_MOST: Duration = Duration::from_secs(30);
+const COMMAND_RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const CLIENT_ID: &str = "siege";
 /// Versions that are asked in.
 const API_VERSIONS: i16 = 3;
@@ -94,9 +94,9 @@ struct IdleClient {
 
 impl IdleClient {
     fn connect(broker: SocketAddr) -> io::Result<Self> {
-        let socket = TcpStream::connect_timeout(&broker, ANSWER_AT_MOST)?;
+        let socket = TcpStream::connect_timeout(&broker, COMMAND_RESPONSE_TIMEOUT)?;
         socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(ANSWER_AT_MOST))?;
+        socket.set_read_timeout(Some(COMMAND_RESPONSE_TIMEOUT))?;
         let mut client = Self { socket, asked: 0 };
         client.greet()?;
         client.asked += 1;

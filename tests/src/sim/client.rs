@@ -106,7 +106,7 @@ impl SimClient {
     }
 
     /// Whether every question has its answer.
-    pub(super) fn is_answered(&self) -> bool {
+    pub(super) fn has_response(&self) -> bool {
         self.questions.is_empty()
     }
 

@@ -250,7 +250,7 @@ impl World {
     pub(super) fn clients_are_done(&mut self) -> bool {
         let drained = self.clients.iter().all(SimClient::is_drained);
         if self.clients.len() == READER {
-            if drained && self.clients.iter().all(SimClient::is_answered) {
+            if drained && self.clients.iter().all(SimClient::has_response) {
                 let seed = self.random.workload.number();
                 self.clients.push(SimClient::new(READER, seed));
             }

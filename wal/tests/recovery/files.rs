@@ -153,7 +153,7 @@ fn blocks_behind_the_last_group_that_the_device_does_not_give_take_nothing() {
 /// A disk that says so many times how large files are, and then fails.
 struct Failing {
     disk: Disk,
-    answers_left: u32,
+    responses_left: u32,
 }
 
 impl LogSource for Failing {
@@ -162,7 +162,7 @@ impl LogSource for Failing {
     }
 
     fn file_bytes(&mut self, file: u32) -> Result<Option<u64>, ReadFailed> {
-        self.answers_left = self.answers_left.checked_sub(1).ok_or(ReadFailed { errno: 5 })?;
+        self.responses_left = self.responses_left.checked_sub(1).ok_or(ReadFailed { errno: 5 })?;
         self.disk.file_bytes(file)
     }
 }
@@ -174,7 +174,7 @@ fn a_file_that_is_lost_while_it_is_replayed_ends_within_a_group() {
     let whole = (4 << 20) / 12_288;
     (0..whole + 2).for_each(|_| log.append_durably(10_000));
     let mut replay = Replay::new(replay_config(&log.disk));
-    let mut source = Failing { disk: log.disk, answers_left: 1 };
+    let mut source = Failing { disk: log.disk, responses_left: 1 };
     for sequence in 1..=whole {
         assert_eq!(replay.next_group(&mut source).unwrap().unwrap().sequence, Sequence(sequence));
     }

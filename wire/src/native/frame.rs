@@ -42,7 +42,7 @@ pub const FRAME_BYTES_MAX_DEFAULT: u32 = 16 * 1024 * 1024 + 64 * 1024;
 pub const FIRST_BYTES: [u8; 2] = MAGIC.to_le_bytes();
 
 const MAGIC: u16 = 0x4d52;
-const FLAG_ANSWER: u8 = 1;
+const FLAG_RESPONSE: u8 = 1;
 const CRC_AT: usize = 20;
 
 const _: () = assert!(CRC_AT + 4 == HEADER_BYTES);
@@ -320,12 +320,12 @@ impl FrameHeader {
             return Err(FrameError::BadMagic { found: magic });
         }
         let (flags, reserved) = (header[4], header[5]);
-        if flags & !FLAG_ANSWER != 0 || reserved != 0 {
+        if flags & !FLAG_RESPONSE != 0 || reserved != 0 {
             return Err(FrameError::UnknownFlags { flags, reserved });
         }
         Ok(Some(Self {
             api: u16_at(header, 2),
-            answer: flags & FLAG_ANSWER != 0,
+            answer: flags & FLAG_RESPONSE != 0,
             error: u16_at(header, 6),
             correlation: u32_at(header, 8),
             body_length: u32_at(header, 12),
@@ -455,7 +455,7 @@ pub fn encode<T: Body>(
     let body_length = u32::try_from(frame.len() - HEADER_BYTES).expect("a body within 32-bit lengths");
     frame[0..2].copy_from_slice(&MAGIC.to_le_bytes());
     frame[2..4].copy_from_slice(&api.to_le_bytes());
-    frame[4] = if answer { FLAG_ANSWER } else { 0 };
+    frame[4] = if answer { FLAG_RESPONSE } else { 0 };
     frame[6..8].copy_from_slice(&error.to_le_bytes());
     frame[8..12].copy_from_slice(&correlation.to_le_bytes());
     frame[12..16].copy_from_slice(&body_length.to_le_bytes());

@@ -3,7 +3,7 @@
 use super::super::ProtocolError;
 
 /// A response that declares a larger size is treated as malformed.
-const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
 const CLIENT_ID: &str = "ringmain-bench";
 
 /// A request type and the single version of it that the benchmark uses.
@@ -102,7 +102,7 @@ impl<'a> Answer<'a> {
     pub(super) fn split(bytes: &'a [u8]) -> Result<Option<Self>, ProtocolError> {
         let Some((length, rest)) = bytes.split_first_chunk() else { return Ok(None) };
         let length = i32::from_be_bytes(*length);
-        let length = usize::try_from(length).ok().filter(|&length| length <= ANSWER_BYTES_MAX);
+        let length = usize::try_from(length).ok().filter(|&length| length <= RESPONSE_BYTES_MAX);
         let length = length.ok_or_else(|| {
             ProtocolError::new(format!("an answer begins with {:?}, is this Kafka?", &bytes[..4]))
         })?;

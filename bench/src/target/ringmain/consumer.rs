@@ -10,10 +10,10 @@ use crate::target::{Consumer, Partition, ProtocolError};
 
 /// How long the broker may wait for records.
 const WAIT_MS: u32 = 500;
-const ANSWER_BYTES_MAX: u32 = 8 << 20;
+const RESPONSE_BYTES_MAX: u32 = 8 << 20;
 const PARTITION_BYTES_MAX: u32 = 1 << 20;
 
-const _: () = assert!(ANSWER_BYTES_MAX < FRAME_BYTES_MAX_DEFAULT);
+const _: () = assert!(RESPONSE_BYTES_MAX < FRAME_BYTES_MAX_DEFAULT);
 
 pub(super) struct FetchConsumer {
     partitions: Vec<Partition>,
@@ -32,7 +32,8 @@ impl FetchConsumer {
             leader_epoch: LeaderEpoch(-1),
         };
         let parts = partitions.iter().map(part).collect();
-        let request = FetchRequest { wait_ms_max: WAIT_MS, bytes_min: 1, bytes_max: ANSWER_BYTES_MAX, parts };
+        let request =
+            FetchRequest { wait_ms_max: WAIT_MS, bytes_min: 1, bytes_max: RESPONSE_BYTES_MAX, parts };
         Self { partitions: partitions.to_vec(), request, correlation: 0 }
     }
 
@@ -89,7 +90,8 @@ impl Consumer for FetchConsumer {
                 let (_, batch) = batch.map_err(damaged)?;
                 // Verify the checksum, as every client does: it is part of the cost of consuming.
                 let header = batch::check(batch).map_err(damaged)?;
-                let mut records = RecordReader::new(batch, ANSWER_BYTES_MAX as usize * 8).map_err(damaged)?;
+                let mut records =
+                    RecordReader::new(batch, RESPONSE_BYTES_MAX as usize * 8).map_err(damaged)?;
                 while let Some(record) = records.next() {
                     let record = record.map_err(damaged)?;
                     // The broker returns the whole batch even if the requested offset is inside it.

@@ -291,7 +291,7 @@ impl Consumer {
     ///
     /// # Errors
     /// Returns an error if the response does not match the request.
-    pub(crate) fn handle_answer(
+    pub(crate) fn handle_response(
         &mut self,
         now: Duration,
         shard: NodeShard,

@@ -55,7 +55,7 @@ impl ClientCore {
     }
 
     /// Returns the next response to [`ClientCore::ask_group`].
-    pub(crate) fn poll_group_answer(&mut self) -> Option<(RequestId, Result<Bytes, ClientError>)> {
+    pub(crate) fn poll_group_response(&mut self) -> Option<(RequestId, Result<Bytes, ClientError>)> {
         self.groups.poll_answer()
     }
 }

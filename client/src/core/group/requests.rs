@@ -110,7 +110,7 @@ impl GroupRequests {
     }
 
     /// Handles the broker's response.
-    pub(in crate::core) fn handle_answer(&mut self, id: RequestId, body: Result<Bytes, ClientError>) {
+    pub(in crate::core) fn handle_response(&mut self, id: RequestId, body: Result<Bytes, ClientError>) {
         if self.pending.remove(&id).is_some() {
             self.answers.push_back((id, body));
         }
@@ -123,7 +123,7 @@ impl GroupRequests {
         let Some(pending) = self.pending.get_mut(&id) else { return };
         let api = pending.question.api();
         if matches!(api, Api::DeleteGroup | Api::EndTransaction) {
-            self.handle_answer(id, Err(ClientError::ConnectionLost { request: api.name() }));
+            self.handle_response(id, Err(ClientError::ConnectionLost { request: api.name() }));
         } else {
             pending.sent_at = None;
         }
@@ -134,7 +134,7 @@ impl GroupRequests {
         let overdue = self.pending.iter().filter(|(_, pending)| now >= pending.deadline);
         let overdue: Vec<_> = overdue.map(|(&id, pending)| (id, pending.question.api())).collect();
         for (id, api) in overdue {
-            self.handle_answer(id, Err(ClientError::TimedOut { waited_for: api.name().to_owned() }));
+            self.handle_response(id, Err(ClientError::TimedOut { waited_for: api.name().to_owned() }));
         }
     }
 

@@ -178,14 +178,14 @@ impl Producer {
     }
 
     /// Returns whether the broker responds to this producer's batches.
-    pub(crate) fn hears_answers(&self) -> bool {
+    pub(crate) fn expects_responses(&self) -> bool {
         self.config.acks != Acks::None
     }
 
     /// Returns the topics whose batches the broker can reject only by closing the connection (acks=0).
     pub(crate) fn unanswered_topics(&self) -> impl Iterator<Item = TopicId> {
         let topics = self.queues.keys().map(|partition| partition.topic);
-        topics.filter(|_| !self.hears_answers())
+        topics.filter(|_| !self.expects_responses())
     }
 
     /// Appends a record to a batch.
@@ -319,7 +319,7 @@ impl Producer {
             Acks::Leader => 1,
             Acks::All => -1,
         };
-        let timeout_ms = ANSWER_TIMEOUT_MS;
+        let timeout_ms = RESPONSE_TIMEOUT_MS;
         (!parts.is_empty()).then(|| ProduceCommand {
             body: ProduceRequest { acks, timeout_ms, parts },
             payload,
@@ -554,7 +554,7 @@ impl Producer {
 }
 
 /// How long a broker may wait for replicas before it responds; less than the client waits for the response.
-const ANSWER_TIMEOUT_MS: u32 = 20_000;
+const RESPONSE_TIMEOUT_MS: u32 = 20_000;
 
 /// Returns the maximum number of in-flight batches per partition.
 fn in_flight_max(config: &ProducerConfig) -> usize {

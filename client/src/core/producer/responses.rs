@@ -16,7 +16,7 @@ impl Producer {
     ///
     /// # Errors
     /// Returns an error if the response does not match the request. Its batches are then retried.
-    pub(crate) fn handle_answer(
+    pub(crate) fn handle_response(
         &mut self,
         now: Duration,
         batches: &[SentBatch],

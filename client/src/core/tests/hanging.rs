@@ -159,28 +159,28 @@ fn ask(world: &mut World, member: ConsumerKey, timeout: Duration) {
 fn who_joins_a_group_waits_for_others_and_not_for_a_node_that_hangs() {
     let (mut world, _) = world(&["one", "two"]);
     let member = world.core.open_consumer(ConsumerConfig::default());
-    let is_answered = |world: &mut World| world.core.poll_group_answer().is_some();
+    let has_response = |world: &mut World| world.core.poll_group_response().is_some();
     ask(&mut world, member, MS * 330_000);
-    assert!(world.run(MS * 10, is_answered));
+    assert!(world.run(MS * 10, has_response));
     world.hung = Some("one");
     ask(&mut world, member, MS * 330_000);
-    assert!(!world.run(MS * 900, is_answered), "others may be long in joining");
-    assert!(world.run(MS * 300, is_answered), "it takes longer than 1.2 s");
+    assert!(!world.run(MS * 900, has_response), "others may be long in joining");
+    assert!(world.run(MS * 300, has_response), "it takes longer than 1.2 s");
 }
 
 #[test]
 fn who_waits_less_long_for_an_answer_does_not_leave_before_it_can_be_there() {
     let (mut world, _) = world(&["one", "two"]);
     let member = world.core.open_consumer(ConsumerConfig::default());
-    let is_answered = |world: &mut World| world.core.poll_group_answer().is_some();
+    let has_response = |world: &mut World| world.core.poll_group_response().is_some();
     ask(&mut world, member, MS * 3_000);
-    assert!(world.run(MS * 10, is_answered));
+    assert!(world.run(MS * 10, has_response));
     // A member without partitions has little to ask.
     world.advance(MS * 3_000);
     world.hung = Some("one");
     ask(&mut world, member, MS * 3_000);
-    assert!(!world.run(MS * 100, is_answered));
+    assert!(!world.run(MS * 100, has_response));
     world.hung = None;
-    assert!(world.run(MS * 10, is_answered));
+    assert!(world.run(MS * 10, has_response));
     assert_eq!(world.core.metrics().connections_failed, 0);
 }

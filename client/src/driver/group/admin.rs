@@ -170,12 +170,12 @@ impl Client {
         Q: Body + fmt::Debug + Send + 'static,
         A: Body,
     {
-        let response = self.wait_for_answer(member, Box::new(Asked { api, body }), timeout).await?;
+        let response = self.wait_for_response(member, Box::new(Asked { api, body }), timeout).await?;
         Ok(frame::decode(&response)?)
     }
 
     /// The non-generic part of sending a group request, so that it is compiled only once.
-    pub(in crate::driver) async fn wait_for_answer(
+    pub(in crate::driver) async fn wait_for_response(
         &self,
         member: Option<ConsumerKey>,
         question: Box<dyn Question>,
@@ -187,7 +187,7 @@ impl Client {
                 return Err(ClientError::Closed);
             }
             let id = state.core.ask_group(now, member, question, timeout);
-            state.group_answers.insert(id, sender);
+            state.group_responses.insert(id, sender);
             Ok(id)
         })?;
         let _forget = Forget { shared: self.shared(), id };

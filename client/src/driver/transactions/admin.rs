@@ -66,7 +66,7 @@ impl Client {
         let (body, payload) =
             (AbortTransactionRequest { id: id.to_owned() }, target.map(|it| it.encode().into()));
         let question = Box::new(Loaded { api: Api::AbortTransaction, body, payload });
-        let response = self.wait_for_answer(None, question, self.shared().request_timeout).await?;
+        let response = self.wait_for_response(None, question, self.shared().request_timeout).await?;
         let TransactionResponse { error, message, .. } = frame::decode(&response)?;
         check(id, error, message)
     }
@@ -79,7 +79,7 @@ impl Client {
         let mut attempts = self.attempts_to_ask();
         loop {
             let question = Box::new(Asked { api: Api::ListTransactions, body: request.clone() });
-            let response = self.wait_for_answer(None, question, self.shared().request_timeout).await;
+            let response = self.wait_for_response(None, question, self.shared().request_timeout).await;
             let response =
                 response.and_then(|response| Ok(frame::decode::<ListTransactionsResponse>(&response)?));
             match response

@@ -128,7 +128,7 @@ impl Line {
         timeout: Duration,
     ) -> Result<(), ClientError> {
         let question = Box::new(Asked { api: Api::CommitInTransaction, body: request.clone() });
-        let response = self.client.wait_for_answer(Some(self.owner.key()), question, timeout).await?;
+        let response = self.client.wait_for_response(Some(self.owner.key()), question, timeout).await?;
         let GroupResults { error, results } = frame::decode(&response)?;
         let number = std::iter::once(error).chain(results).find(|&number| number != 0).unwrap_or(0);
         match GroupErrorCode::from_number(number) {
@@ -161,7 +161,7 @@ impl Line {
         Q: Body + fmt::Debug + Send + 'static,
     {
         let question = Box::new(Loaded { api, body, payload });
-        let response = self.client.wait_for_answer(Some(self.owner.key()), question, timeout).await?;
+        let response = self.client.wait_for_response(Some(self.owner.key()), question, timeout).await?;
         let TransactionResponse { error, message, holder, .. } = frame::decode(&response)?;
         check(&self.id, error, message).map(|()| holder)
     }

@@ -153,7 +153,7 @@ where
             results.extend(in_flight.join_next().await.and_then(Result::ok));
         }
         let left = patience.saturating_sub(instant().saturating_duration_since(began));
-        results.insert(name.clone(), (!left.is_zero()).then(|| Err(no_answer())));
+        results.insert(name.clone(), (!left.is_zero()).then(|| Err(no_response())));
         if !left.is_zero() {
             let result = within(time_for(count - position, left, patience), ask(query));
             in_flight.spawn(async move { (name, Some(result.await)) });
@@ -172,10 +172,10 @@ async fn within<T>(
     patience: Duration,
     result: impl Future<Output = Result<T, ClientError>>,
 ) -> Result<T, ClientError> {
-    tokio::time::timeout(patience, result).await.unwrap_or_else(|_| Err(no_answer()))
+    tokio::time::timeout(patience, result).await.unwrap_or_else(|_| Err(no_response()))
 }
 
-fn no_answer() -> ClientError {
+fn no_response() -> ClientError {
     ClientError::TimedOut { waited_for: "an answer".to_owned() }
 }
 

@@ -34,7 +34,7 @@ impl ConsumerGroup {
             return Ok(Some((waiter, Ok(heard))));
         }
         let beat = self.stay(cx, beat, waiter)?;
-        Ok(self.answer_or_wait(cx, beat))
+        Ok(self.respond_or_wait(cx, beat))
     }
 
     /// Handles a member that leaves, permanently or temporarily.

@@ -18,7 +18,7 @@ use crate::groups::topic_log::TopicLog;
 use crate::groups::{Answer, Cause, ConsumerHeard, GroupError, Joined, Name, Ticket, Topics};
 
 /// The cost, in steps, of responding to a heartbeat, excluding its partitions.
-const ANSWER_STEPS: usize = 10;
+const RESPONSE_STEPS: usize = 10;
 /// The next round waits for further members for this multiple of the previous round's duration.
 const REST_FACTOR: u32 = 3;
 /// The maximum wait between two rounds.
@@ -102,7 +102,7 @@ impl ConsumerGroup {
     }
 
     /// Returns the result of an applied heartbeat if nothing has changed, and otherwise queues it.
-    pub(super) fn answer_or_wait(&mut self, cx: &mut Context<'_>, beat: Beat) -> Option<Heard> {
+    pub(super) fn respond_or_wait(&mut self, cx: &mut Context<'_>, beat: Beat) -> Option<Heard> {
         self.hear_of_topics(cx.topic_log);
         let is_known = self.rounds.has_looked && self.interests.is_known() && self.epoch == self.target_epoch;
         if is_known && !self.has_work() {
@@ -122,7 +122,7 @@ impl ConsumerGroup {
     ) -> Next {
         while left.is_left() {
             if let Some(beat) = self.rounds.ready.pop_front() {
-                left.spend(ANSWER_STEPS);
+                left.spend(RESPONSE_STEPS);
                 heard.push(self.conclude(cx, beat));
             } else if let Some(round) = &mut self.rounds.present {
                 if let Some(targets) = round.assigning.go_on(left) {
@@ -141,7 +141,7 @@ impl ConsumerGroup {
                 } else if cx.now.mono < self.rounds.rests_until {
                     return Next::At(self.rounds.rests_until);
                 } else {
-                    left.spend(self.members.len() / ANSWER_STEPS);
+                    left.spend(self.members.len() / RESPONSE_STEPS);
                     self.begin_round(cx.now.mono);
                 }
             }

@@ -277,7 +277,7 @@ fn members_of_a_group_that_reads_very_many_partitions_can_commit_and_others_can_
 }
 
 #[test]
-fn a_heartbeat_is_answered_when_all_is_durable_that_it_rests_on() {
+fn heartbeat_response_waits_until_the_state_it_depends_on_is_durable() {
     let mut world = world(&[(TOPIC, 2)]);
     world.is_slow = true;
     // The client asks again, as over a lost connection; what it joined with stands in the first batch alone.
@@ -406,7 +406,7 @@ fn all_who_join_while_targets_are_worked_out_share_the_next_round() {
 }
 
 #[test]
-fn who_waits_for_a_target_is_answered_whatever_becomes_of_the_member_and_its_coordinator() {
+fn member_waiting_for_a_target_always_gets_a_response() {
     let mut world = world(&[(TOPIC, 1_000)]);
     world.steps = 1;
     let [gone, stays] = ["a", "b"].map(|member| world.ask(Request::ConsumerHeartbeat(join(member))));

@@ -155,7 +155,7 @@ impl World {
                 self.writing.push_back(append);
             }
             while let Some((ticket, answer)) = self.coordinator.poll_answer() {
-                self.handle_answer(ticket, answer);
+                self.handle_response(ticket, answer);
             }
             if self.is_slow || !self.write(Ok(())) {
                 break;
@@ -190,7 +190,7 @@ impl World {
         true
     }
 
-    fn handle_answer(&mut self, ticket: Ticket, answer: Answer) {
+    fn handle_response(&mut self, ticket: Ticket, answer: Answer) {
         self.answered += 1;
         assert!(self.answers.insert(ticket, answer).is_none(), "{ticket:?} was answered twice");
     }
@@ -235,7 +235,7 @@ impl World {
         self.writing.clear();
         let last = core::mem::replace(&mut self.coordinator, next);
         for (ticket, answer) in last.close(self.now) {
-            self.handle_answer(ticket, answer);
+            self.handle_response(ticket, answer);
         }
         assert_eq!(self.answered, self.asked, "everybody who asked was answered");
         self.poll();

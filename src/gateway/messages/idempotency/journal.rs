@@ -15,7 +15,7 @@ use tokio::sync::{Mutex, Semaphore};
 use tokio::time::timeout;
 
 use super::ledger::{Begun, KEPT_FOR, Key, LINE_GONE};
-use crate::broker::ANSWER_WITHIN;
+use crate::broker::RESPOND_WITHIN;
 use crate::clock::now_ms;
 use crate::messages::producers;
 use crate::messages::scan::{Scan, check_topic};
@@ -130,7 +130,7 @@ impl Journal {
         key: &Key,
         line: Offset,
     ) -> Result<Option<Vec<Place>>, Problem> {
-        timeout(ANSWER_WITHIN, self.look_up(client, key, line)).await.map_err(|_| unreadable())?
+        timeout(RESPOND_WITHIN, self.look_up(client, key, line)).await.map_err(|_| unreadable())?
     }
 
     async fn look_up(&self, client: &Client, key: &Key, line: Offset) -> Result<Option<Vec<Place>>, Problem> {
@@ -189,7 +189,7 @@ impl Reader {
                 scan
             }
         };
-        let records = timeout(ANSWER_WITHIN, scan.next()).await.map_err(|_| unreadable())??;
+        let records = timeout(RESPOND_WITHIN, scan.next()).await.map_err(|_| unreadable())??;
         self.next = scan.places().get(&PARTITION).map_or(next, |reading| reading.next);
         self.scan = Some(scan);
         Ok(records)

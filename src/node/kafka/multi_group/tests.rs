@@ -50,10 +50,10 @@ fn node(shards: u16) -> Client {
 
 /// How many turns it takes until there is an answer.
 fn turns_until_answer(client: &mut Client, connection: ConnectionId) -> usize {
-    let is_answered = |client: &mut Client| !client.node.take_sent(connection).is_empty();
+    let has_response = |client: &mut Client| !client.node.take_sent(connection).is_empty();
     (0..)
         .find(|_| {
-            is_answered(client) || {
+            has_response(client) || {
                 client.node.send_at_once([]);
                 false
             }

@@ -35,7 +35,7 @@ impl Broker for Node {
 }
 
 #[test]
-fn every_api_answers_like_kafka_with_and_without_each_permission() {
+fn every_api_responds_like_kafka_with_and_without_each_permission() {
     let logins = || Logins::new(Demand::Optional, &[7; 32]);
     let mut node = TestNode::new(2, |host| host.with_logins(logins()));
     let connection = node.connect(0, Listener::Kafka);

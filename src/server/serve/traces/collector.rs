@@ -18,10 +18,10 @@ use tokio_rustls::TlsConnector;
 use super::TraceSettings;
 
 /// The timeout for a request and its response, including connecting.
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+const RESPOND_WITHIN: Duration = Duration::from_secs(10);
 /// The cap on the delay that a collector can request.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
-const ANSWER_BYTES_MAX: usize = 64 * 1024;
+const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
 /// Why a request failed.
 #[derive(Debug)]
@@ -64,13 +64,13 @@ impl Collector {
 
     /// Sends spans and returns how many of them were rejected.
     pub(super) async fn send(&mut self, body: Bytes) -> Result<u64, Failure> {
-        let silent = || Failure::passing(format!("no answer within {} s", ANSWER_WITHIN.as_secs()));
-        let (connection, response) = tokio::time::timeout(ANSWER_WITHIN, self.exchange(body))
+        let silent = || Failure::passing(format!("no answer within {} s", RESPOND_WITHIN.as_secs()));
+        let (connection, response) = tokio::time::timeout(RESPOND_WITHIN, self.exchange(body))
             .await
             .unwrap_or_else(|_| Err(silent()))?;
         // The spans were accepted, even if reading the rest of the response fails.
         let Ok(Ok(response)) =
-            tokio::time::timeout(ANSWER_WITHIN, to_bytes(response, ANSWER_BYTES_MAX)).await
+            tokio::time::timeout(RESPOND_WITHIN, to_bytes(response, RESPONSE_BYTES_MAX)).await
         else {
             return Ok(0);
         };

@@ -105,7 +105,7 @@ impl Connection {
             }
             if let Some(request) = requests.pop_front() {
                 let (answer, _): (ProduceResponse, _) = session.receive(Api::Produce, request)?;
-                self.handle_answer(answer, start)?;
+                self.handle_response(answer, start)?;
             }
         }
     }
@@ -119,7 +119,7 @@ impl Connection {
     }
 
     /// The answer to the oldest batch. Reported before anything takes the batch's place.
-    fn handle_answer(&mut self, answer: ProduceResponse, start: LeaderEpoch) -> Result<(), SessionError> {
+    fn handle_response(&mut self, answer: ProduceResponse, start: LeaderEpoch) -> Result<(), SessionError> {
         let part = answer.parts.into_iter().next().ok_or(SessionError::WrongAnswer)?;
         if part.error != 0 {
             return Err(SessionError::refused(part.error, part.message));

@@ -51,7 +51,7 @@ pub(in crate::fuzz) fn seeds() -> Vec<Vec<u8>> {
 fn recorded(codec: Codec) -> (Vec<u8>, Understood) {
     let mut responses = Vec::new();
     let understood = Session::new().run(|request| {
-        let response = sound_answer(request, codec)?;
+        let response = valid_broker_response(request, codec)?;
         responses.extend_from_slice(&response);
         Some(response)
     });
@@ -230,7 +230,7 @@ fn requests(segments: &[Bytes]) -> impl Iterator<Item = FrameHeader> {
 }
 
 /// What a broker with one topic of one partition says; `None` to what nobody asks here.
-fn sound_answer(request: &FrameHeader, codec: Codec) -> Option<Vec<u8>> {
+fn valid_broker_response(request: &FrameHeader, codec: Codec) -> Option<Vec<u8>> {
     let api = Api::from_number(request.api)?;
     Some(match api {
         Api::Hello => encoded(request, &hello(), &[]),

@@ -82,21 +82,21 @@ fn expect_frame(frame: &Frame<'_>, is_greeted: &mut bool, expected: &mut Expecta
     let api = Api::from_number(header.api);
     let takes_batches = matches!(api, Some(Api::Produce | Api::ProduceToLeader));
     let is_sound = (takes_batches || frame.payload.is_empty()) && frame.body.len() <= REQUEST_BODY_BYTES_MAX;
-    let mut is_answered = true;
+    let mut has_response = true;
     if header.answer || *is_greeted == (api == Some(Api::Hello)) {
         expected.closes = true;
     } else if is_sound {
         match api {
             Some(Api::Hello) => expect_hello(frame, is_greeted, expected),
             Some(Api::Produce | Api::ProduceToLeader) => {
-                is_answered = is_produce_answered(frame);
-                expected.may_close |= !is_answered;
+                has_response = is_produce_answered(frame);
+                expected.may_close |= !has_response;
             }
             Some(Api::Fetch) => expected.may_wait |= frame::decode::<FetchRequest>(frame.body).is_ok(),
             _ => expected.spoil = expected.spoil.max_of(spoils(api, frame.body)),
         }
     }
-    if is_answered {
+    if has_response {
         expected.answers.push((header.api, header.correlation));
     }
 }

@@ -81,13 +81,13 @@ fn clients_may_call_themselves_anything_or_nothing() {
 fn texts_too_long_for_the_wire_are_cut() {
     let long = "ä".repeat(20_000);
     for version in [2, 3] {
-        let answer = describe_groups_answer(&long).encode(0, version).into_bytes();
+        let answer = describe_groups_response(&long).encode(0, version).into_bytes();
         let (_, read) = describe_groups::DescribeGroupsResponse::decode(&answer[4..], version).unwrap();
         assert_eq!(read.groups[0].group_id.len(), 32_766);
     }
 }
 
-fn describe_groups_answer(group: &str) -> describe_groups::DescribeGroupsResponse<'_> {
+fn describe_groups_response(group: &str) -> describe_groups::DescribeGroupsResponse<'_> {
     let group = describe_groups::DescribedGroup { group_id: group.into(), ..Default::default() };
     describe_groups::DescribeGroupsResponse { groups: [group].into_iter().collect(), ..Default::default() }
 }

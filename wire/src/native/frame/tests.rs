@@ -342,7 +342,7 @@ fn random_bytes_are_never_a_frame() {
         if round % 2 == 0 {
             // Lets half of them past the magic and the flags.
             bytes[..2].copy_from_slice(&MAGIC.to_le_bytes());
-            bytes[4] &= FLAG_ANSWER;
+            bytes[4] &= FLAG_RESPONSE;
             bytes[5] = 0;
             bytes[13..16].fill(0);
             bytes[17..20].fill(0);

@@ -353,7 +353,7 @@ fn who_sends_a_batch_again_is_answered_when_it_is_on_as_many_copies_as_it_wants(
         outcome
     };
     let lacks_replicas = ProduceOutcome::Refused(Reason::TimedOut);
-    let is_answered =
+    let has_response =
         |outcome| matches!(outcome, ProduceOutcome::Duplicate(Appended { duplicate: true, .. }));
     (0..NODES).for_each(|node| want_in_sync(&mut cluster, node, 3));
     cluster.members[2].is_cut_off = true;
@@ -366,7 +366,7 @@ fn who_sends_a_batch_again_is_answered_when_it_is_on_as_many_copies_as_it_wants(
     );
     assert_eq!(send(&mut cluster, 0), lacks_replicas);
     want_in_sync(&mut cluster, 0, 2);
-    assert!(is_answered(send(&mut cluster, 0)), "no more are wanted now");
+    assert!(has_response(send(&mut cluster, 0)), "no more are wanted now");
     // The next leader has heard that it is committed, and does not know on how many copies.
     cluster.pass(100);
     cluster.settle();
@@ -375,7 +375,7 @@ fn who_sends_a_batch_again_is_answered_when_it_is_on_as_many_copies_as_it_wants(
     assert!(cluster.members[1].replicas.leads(ID));
     assert_eq!(send(&mut cluster, 1), lacks_replicas);
     cluster.heal();
-    assert!(is_answered(send(&mut cluster, 1)));
+    assert!(has_response(send(&mut cluster, 1)));
 }
 
 #[test]
