@@ -298,9 +298,9 @@ impl Recovery {
         let Ok(state) = PartitionState::decode(bytes) else {
             return self.damage(id, head.offset);
         };
-        let (settled_end, end) = (state.settled_end, state.end);
+        let (flushed_end, end) = (state.flushed_end, state.end);
         let is_known = self.known_damaged.contains(&id);
-        if !is_known && self.damaged_upto.get(&id).is_some_and(|&upto| settled_end < upto) {
+        if !is_known && self.damaged_upto.get(&id).is_some_and(|&upto| flushed_end < upto) {
             if state.is_compacted() {
                 // Compaction has replaced the known files, and only this state names the new ones.
                 let partition = self.partition(id);
@@ -326,7 +326,7 @@ impl Recovery {
         self.damaged_upto.remove(&id);
         self.close_gap(id);
         if is_read_only {
-            self.damage(id, settled_end);
+            self.damage(id, flushed_end);
             self.known_damaged.insert(id);
         }
     }

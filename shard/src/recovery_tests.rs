@@ -194,22 +194,22 @@ fn put(recovery: &mut Recovery, kind: EntryKind, offset: i64, sequence: u64) {
     recovery.apply(place_at(sequence), &head(kind, 0, offset, 2), stamped(offset), 4096);
 }
 
-/// Says that partition 0 starts at `log_start`, is settled up to `settled_end`, and ended at `end`.
+/// Says that partition 0 starts at `log_start`, is settled up to `flushed_end`, and ended at `end`.
 fn put_state(
     recovery: &mut Recovery,
     log_start: i64,
-    (settled_end, end): (i64, i64),
+    (flushed_end, end): (i64, i64),
     is_read_only: bool,
     sequence: u64,
 ) {
-    let bytes = state(log_start, (settled_end, end), is_read_only);
-    recovery.apply(place_at(sequence), &head(EntryKind::State, 0, settled_end, 0), bytes, 0);
+    let bytes = state(log_start, (flushed_end, end), is_read_only);
+    recovery.apply(place_at(sequence), &head(EntryKind::State, 0, flushed_end, 0), bytes, 0);
 }
 
-fn state(log_start: i64, (settled_end, end): (i64, i64), is_read_only: bool) -> Bytes {
+fn state(log_start: i64, (flushed_end, end): (i64, i64), is_read_only: bool) -> Bytes {
     let state = PartitionState {
         log_start: Offset(log_start),
-        settled_end: Offset(settled_end),
+        flushed_end: Offset(flushed_end),
         end: Offset(end),
         segments: Vec::new(),
         epochs: Vec::new(),
@@ -230,14 +230,14 @@ fn found(recovery: Recovery) -> (i64, i64, bool) {
 
 #[test]
 fn a_gap_is_closed_by_a_state_that_reaches_across() {
-    for (settled_end, expected) in
+    for (flushed_end, expected) in
         [(4, (0, 8, false)), (6, (0, 8, false)), (8, (0, 8, false)), (2, (0, 2, true))]
     {
         let mut recovery = Recovery::default();
         put(&mut recovery, EntryKind::Append, 4, 5);
         put(&mut recovery, EntryKind::Append, 6, 6);
-        put_state(&mut recovery, 0, (settled_end, 8), false, 7);
-        assert_eq!(found(recovery), expected, "settled to {settled_end}");
+        put_state(&mut recovery, 0, (flushed_end, 8), false, 7);
+        assert_eq!(found(recovery), expected, "settled to {flushed_end}");
     }
 }
 
@@ -311,12 +311,12 @@ fn batches_carried_behind_a_state_that_starts_above_them_are_let_go() {
         put(&mut recovery, EntryKind::Carried, offset, 2);
     }
     let partition = &recovery.partitions[&id(0)];
-    assert_eq!((partition.tail().start(), partition.settled_end()), (Some(Offset(4)), Offset(4)));
+    assert_eq!((partition.tail().start(), partition.flushed_end()), (Some(Offset(4)), Offset(4)));
     assert_eq!(partition.needed_place(), Some(place_at(1)), "what brought them there is needed all the same");
     recovery.apply(place_at(3), &head(EntryKind::Truncate, 0, 5, 0), Bytes::new(), 0);
     put(&mut recovery, EntryKind::Append, 5, 4);
     let partition = &recovery.partitions[&id(0)];
-    assert_eq!((partition.tail().start(), partition.settled_end()), (Some(Offset(5)), Offset(5)));
+    assert_eq!((partition.tail().start(), partition.flushed_end()), (Some(Offset(5)), Offset(5)));
     assert_eq!(found(recovery), (5, 7, false));
 }
 
@@ -333,13 +333,13 @@ fn states_before_and_after_a_cut_say_what_is_left() {
 
 #[test]
 fn a_state_heals_only_when_it_reaches_as_far_as_what_was_lost() {
-    for (settled_end, expected) in [(2, (0, 2, true)), (4, (0, 6, false))] {
+    for (flushed_end, expected) in [(2, (0, 2, true)), (4, (0, 6, false))] {
         let mut recovery = Recovery::default();
         put(&mut recovery, EntryKind::Append, 0, 1);
         recovery.handle_rot(&rot(Lost::Entries(vec![head(EntryKind::Append, 0, 2, 2)])), PLACE);
-        put_state(&mut recovery, 0, (settled_end, 4), false, 3);
+        put_state(&mut recovery, 0, (flushed_end, 4), false, 3);
         put(&mut recovery, EntryKind::Append, 4, 4);
-        assert_eq!(found(recovery), expected, "settled to {settled_end}");
+        assert_eq!(found(recovery), expected, "settled to {flushed_end}");
     }
 }
 
@@ -356,7 +356,7 @@ fn a_damaged_partition_has_the_files_that_a_compaction_put_in_the_place_of_other
     };
     let state_of = |segment: SegmentExtent| PartitionState {
         log_start: Offset(0),
-        settled_end: segment.end,
+        flushed_end: segment.end,
         end: segment.end,
         segments: vec![segment],
         epochs: vec![(LeaderEpoch(1), Offset(0))],

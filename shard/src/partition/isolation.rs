@@ -66,8 +66,8 @@ impl Partition {
     }
 
     /// Returns the offset up to which the log durably records that the records are in segments.
-    pub(crate) fn settled_durably(&self) -> Offset {
-        self.settled_durably
+    pub(crate) fn flushed_durably(&self) -> Offset {
+        self.flushed_durably
     }
 
     /// Drops the aborted transactions whose markers are below `offset`, after compaction has removed their records.

@@ -54,16 +54,16 @@ pub struct Partition {
     epochs: EpochTable,
     segments: Segments,
     /// Every record below this offset is in a segment or below the log start.
-    settled_end: Offset,
-    /// The `settled_end` that the log has durably recorded.
-    settled_durably: Offset,
-    /// The newest records. Those below `settled_end` are only cached for readers.
+    flushed_end: Offset,
+    /// The `flushed_end` that the log has durably recorded.
+    flushed_durably: Offset,
+    /// The newest records. Those below `flushed_end` are only cached for readers.
     tail: Tail,
     /// The newest batches, whose commit group has not been submitted yet, oldest first.
     gathering: VecDeque<Gathered>,
     producers: ProducerTable,
-    /// The producer table as of `settled_end`, from which truncation rebuilds `producers`.
-    producers_settled: ProducerTable,
+    /// The producer table as of `flushed_end`, from which truncation rebuilds `producers`.
+    producers_flushed: ProducerTable,
     /// `None` until the partition's first transaction.
     transactions: Option<Box<Transactions>>,
     needed: Needed,
@@ -121,12 +121,12 @@ impl Partition {
             high_watermark: Offset::ZERO,
             epochs: EpochTable::default(),
             segments: Segments::default(),
-            settled_end: Offset::ZERO,
-            settled_durably: Offset::ZERO,
+            flushed_end: Offset::ZERO,
+            flushed_durably: Offset::ZERO,
             tail: Tail::default(),
             gathering: VecDeque::new(),
             producers: ProducerTable::default(),
-            producers_settled: ProducerTable::default(),
+            producers_flushed: ProducerTable::default(),
             transactions: None,
             needed: Needed::default(),
             truncations: 0,
@@ -189,18 +189,18 @@ impl Partition {
     }
 
     /// Returns the offset below which records are in segments.
-    pub fn settled_end(&self) -> Offset {
-        self.settled_end
+    pub fn flushed_end(&self) -> Offset {
+        self.flushed_end
     }
 
     /// Returns the committed batches that are not yet in a segment, oldest first.
     pub fn unsettled(&self) -> impl Iterator<Item = &TailBatch> {
-        self.tail.from(self.settled_end).take_while(|batch| batch.next_offset <= self.high_watermark)
+        self.tail.from(self.flushed_end).take_while(|batch| batch.next_offset <= self.high_watermark)
     }
 
     /// Returns the oldest log position that replay needs for this partition, or `None` if the log holds nothing of it.
     pub fn needed_place(&self) -> Option<LogPlace> {
-        let mut places = self.tail.from(self.settled_durably).map(|batch| batch.place);
+        let mut places = self.tail.from(self.flushed_durably).map(|batch| batch.place);
         // Uncommitted batches may have been relogged after newer ones.
         let in_tail = if self.is_replicated() { places.min() } else { places.next() };
         let gathering = self.gathering.front().map(|batch| batch.place);
@@ -226,12 +226,12 @@ impl Partition {
     /// Returns the approximate memory usage of the producer and transaction state, in bytes.
     pub fn producer_bytes(&self) -> usize {
         let transactions = self.transactions.as_deref().map_or(0, Transactions::bytes);
-        self.producers.bytes() + self.producers_settled.bytes() + transactions
+        self.producers.bytes() + self.producers_flushed.bytes() + transactions
     }
 
     /// Returns the maximum size of its [state](Self::state) in the log, in bytes.
     pub fn state_bytes_max(&self) -> usize {
-        let producers = self.producers.len().max(self.producers_settled.len());
+        let producers = self.producers.len().max(self.producers_flushed.len());
         let epochs = self.epochs.rows().len();
         STATE_HEAD_BYTES
             + self.replication_bytes_max()
@@ -244,7 +244,7 @@ impl Partition {
     /// Keeps only the `producers` idempotent producers that appended most recently.
     pub fn keep_latest_producers(&mut self, producers: usize) {
         self.producers.keep_latest(producers);
-        self.producers_settled.keep_latest(producers);
+        self.producers_flushed.keep_latest(producers);
         self.transactions.iter_mut().for_each(|transactions| transactions.keep_latest(producers));
     }
 
@@ -363,7 +363,7 @@ impl Partition {
         self.truncations += 1;
         if let Some(batch) = self.tail.from(cut).next()
             && batch.base_offset < cut
-            && batch.next_offset > self.settled_durably
+            && batch.next_offset > self.flushed_durably
         {
             // If a batch is cut at the log start, replay must still see its lower part, or that would appear to be missing.
             self.needed.note_batch(batch.place, batch.next_offset);
@@ -378,14 +378,14 @@ impl Partition {
         self.log_start = self.log_start.min(cut);
         self.log_start_logged = self.log_start_logged.min(cut);
         self.high_watermark = self.high_watermark.min(cut);
-        self.settled_end = self.settled_end.min(cut);
-        self.settled_durably = self.settled_durably.min(cut);
+        self.flushed_end = self.flushed_end.min(cut);
+        self.flushed_durably = self.flushed_durably.min(cut);
         if self.tail.start().is_none() && self.gathering.is_empty() {
             // After a cut at the log start there may be no records below, not even in a segment.
-            self.settled_end = cut;
-            self.settled_durably = cut;
+            self.flushed_end = cut;
+            self.flushed_durably = cut;
         }
-        self.producers_settled.truncate(cut);
+        self.producers_flushed.truncate(cut);
         self.transactions.iter_mut().for_each(|transactions| transactions.truncate(cut));
         self.rebuild_producers();
         let mut obsolete = self.segments.truncate(cut);
@@ -424,14 +424,14 @@ impl Partition {
     fn let_go_below_log_start(&mut self) -> Tail {
         let mut gone = Tail::default();
         while let Some(batch) = self.tail.pop_below(self.log_start) {
-            if batch.next_offset > self.settled_durably {
+            if batch.next_offset > self.flushed_durably {
                 // Replay must still see this batch, or the following ones would appear to leave a gap.
                 self.needed.note_batch(batch.place, batch.next_offset);
-                self.settled_durably = batch.next_offset;
+                self.flushed_durably = batch.next_offset;
             }
-            if batch.next_offset > self.settled_end {
-                remember(&mut self.producers_settled, &batch);
-                self.settled_end = batch.next_offset;
+            if batch.next_offset > self.flushed_end {
+                remember(&mut self.producers_flushed, &batch);
+                self.flushed_end = batch.next_offset;
             }
             gone.push(batch);
         }
@@ -442,28 +442,28 @@ impl Partition {
     pub fn state(&self) -> PartitionState {
         let settled = |&(_, start): &(LeaderEpoch, Offset)| {
             // The log may hold epochs that began after a damaged batch.
-            if self.is_replicated() { start <= self.end } else { start < self.settled_end }
+            if self.is_replicated() { start <= self.end } else { start < self.flushed_end }
         };
         PartitionState {
             log_start: self.log_start_logged(),
-            settled_end: self.settled_end,
+            flushed_end: self.flushed_end,
             end: self.end,
             segments: self.segments.extents().to_vec(),
             epochs: self.epochs.rows().iter().copied().filter(settled).collect(),
-            producers: self.producers_settled.snapshot(),
+            producers: self.producers_flushed.snapshot(),
             is_read_only: self.damaged,
             compacted_upto: self.segments.compacted_upto(),
             replication: self.replication_state(),
-            transactions: self.transactions.as_ref().map(|all| all.snapshot(self.settled_end)),
+            transactions: self.transactions.as_ref().map(|all| all.snapshot(self.flushed_end)),
         }
     }
 
     /// Records that batches were flushed to a segment, whose extent is now `grown`. The next state logs this.
     pub fn settled(&mut self, grown: SegmentExtent) {
         self.segments.settle(grown);
-        let newly = self.tail.from(self.settled_end).take_while(|batch| batch.next_offset <= grown.end);
-        newly.for_each(|batch| remember(&mut self.producers_settled, batch));
-        self.settled_end = self.settled_end.max(grown.end);
+        let newly = self.tail.from(self.flushed_end).take_while(|batch| batch.next_offset <= grown.end);
+        newly.for_each(|batch| remember(&mut self.producers_flushed, batch));
+        self.flushed_end = self.flushed_end.max(grown.end);
     }
 
     /// Sets a segment's newest timestamp after all records in the extent `seen` were scanned.
@@ -488,17 +488,17 @@ impl Partition {
 
     /// Records that its [state](Self::state) was written to the log at `place`.
     pub fn state_logging(&mut self, place: LogPlace) {
-        self.needed.logging(place, self.settled_end);
-        self.transactions.iter_mut().for_each(|transactions| transactions.settle(self.settled_end));
+        self.needed.logging(place, self.flushed_end);
+        self.transactions.iter_mut().for_each(|transactions| transactions.settle(self.flushed_end));
     }
 
     /// Records that the state at `place` is durable. `truncations` is the value of [`truncations`](Self::truncations) when the state was
     /// written.
-    pub fn state_logged(&mut self, place: LogPlace, settled_end: Offset, truncations: u64) {
+    pub fn state_logged(&mut self, place: LogPlace, flushed_end: Offset, truncations: u64) {
         self.needed.logged(place);
         // After a truncation, only the next state describes what is left.
         if truncations == self.truncations {
-            self.settled_durably = self.settled_durably.max(settled_end);
+            self.flushed_durably = self.flushed_durably.max(flushed_end);
         }
     }
 
@@ -514,17 +514,17 @@ impl Partition {
 
     /// Evicts the batches that are durably flushed and are at or before `place` in the log.
     pub fn evict(&mut self, place: LogPlace) {
-        self.tail.evict(place, self.settled_durably);
+        self.tail.evict(place, self.flushed_durably);
     }
 
     /// Removes and returns the in-memory batches that are durably compacted in segments, so that readers get the compacted data.
     pub fn let_go_compacted(&mut self) -> Tail {
-        self.let_go_below(self.segments.compacted_upto())
+        self.evict_flushed_below(self.segments.compacted_upto())
     }
 
     /// Removes and returns the in-memory batches below `offset` that are durably flushed.
-    pub(crate) fn let_go_below(&mut self, offset: Offset) -> Tail {
-        let upto = offset.min(self.settled_durably);
+    pub(crate) fn evict_flushed_below(&mut self, offset: Offset) -> Tail {
+        let upto = offset.min(self.flushed_durably);
         let mut gone = Tail::default();
         while let Some(batch) = self.tail.pop_below(upto) {
             gone.push(batch);
@@ -571,8 +571,8 @@ impl Partition {
     }
 
     fn rebuild_producers(&mut self) {
-        let mut rebuilt = self.producers_settled.clone();
-        for batch in self.tail.from(self.settled_end) {
+        let mut rebuilt = self.producers_flushed.clone();
+        for batch in self.tail.from(self.flushed_end) {
             remember(&mut rebuilt, batch);
         }
         for batch in &self.gathering {

@@ -21,7 +21,7 @@ pub(super) struct Needed {
 #[derive(Clone, Debug)]
 struct Logging {
     place: LogPlace,
-    settled_end: Offset,
+    flushed_end: Offset,
     /// The oldest entry that this state does not cover.
     changed: Option<LogPlace>,
 }
@@ -46,14 +46,14 @@ impl Needed {
     pub(super) fn note_batch(&mut self, place: LogPlace, next_offset: Offset) {
         let oldest = |noted: Option<LogPlace>| Some(noted.map_or(place, |noted| noted.min(place)));
         self.changed = oldest(self.changed);
-        if let Some(logging) = self.logging.as_mut().filter(|logging| next_offset > logging.settled_end) {
+        if let Some(logging) = self.logging.as_mut().filter(|logging| next_offset > logging.flushed_end) {
             logging.changed = oldest(logging.changed);
         }
     }
 
-    /// Records that a state covering everything so far, flushed up to `settled_end`, was written to the log at `place`.
-    pub(super) fn logging(&mut self, place: LogPlace, settled_end: Offset) {
-        self.logging = Some(Logging { place, settled_end, changed: None });
+    /// Records that a state covering everything so far, flushed up to `flushed_end`, was written to the log at `place`.
+    pub(super) fn logging(&mut self, place: LogPlace, flushed_end: Offset) {
+        self.logging = Some(Logging { place, flushed_end, changed: None });
     }
 
     /// Records that the state being logged, or one found by replay, is durable.

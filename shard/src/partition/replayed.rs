@@ -51,7 +51,7 @@ impl Partition {
     pub(crate) fn replayed_state(&mut self, state: PartitionState, place: LogPlace) {
         let PartitionState {
             log_start,
-            settled_end,
+            flushed_end,
             end: _,
             segments,
             epochs,
@@ -61,27 +61,27 @@ impl Partition {
             replication,
             transactions,
         } = state;
-        while self.tail.pop_below(settled_end).is_some() {}
+        while self.tail.pop_below(flushed_end).is_some() {}
         // The log start may have passed records that the state does not cover yet.
-        self.end = self.end.max(settled_end);
-        let settled_upto = self.tail.start().unwrap_or(self.end);
+        self.end = self.end.max(flushed_end);
+        let flushed_upto = self.tail.start().unwrap_or(self.end);
         match replication {
             Some(replication) => self.replayed_replication(replication, epochs),
-            None => self.replayed_epochs(epochs, settled_end),
+            None => self.replayed_epochs(epochs, flushed_end),
         }
         self.high_watermark = self.end;
         // An earlier entry may have moved the log start while the state was being built.
         self.log_start = self.log_start.max(log_start);
-        self.settled_end = settled_upto;
-        self.settled_durably = settled_upto;
+        self.flushed_end = flushed_upto;
+        self.flushed_durably = flushed_upto;
         self.segments = Segments::closed(segments, compacted_upto);
         self.segments.drop_below(self.log_start);
-        self.producers_settled = ProducerTable::restored(producers);
-        self.producers_settled.absorb(&self.producers, settled_end..settled_upto);
+        self.producers_flushed = ProducerTable::restored(producers);
+        self.producers_flushed.absorb(&self.producers, flushed_end..flushed_upto);
         self.rebuild_producers();
         if transactions.is_some() || self.transactions.is_some() {
             let known = self.transactions.get_or_insert_with(|| Box::new(Transactions::new()));
-            known.restore(transactions.unwrap_or_default(), settled_end);
+            known.restore(transactions.unwrap_or_default(), flushed_end);
             known.forget_aborted(self.log_start);
         }
         self.needed.logged(place);
@@ -90,9 +90,9 @@ impl Partition {
     }
 
     /// Rebuilds the epoch table from the epochs of a state's flushed records and those of the batches after them.
-    fn replayed_epochs(&mut self, settled: Vec<(LeaderEpoch, Offset)>, settled_end: Offset) {
+    fn replayed_epochs(&mut self, settled: Vec<(LeaderEpoch, Offset)>, flushed_end: Offset) {
         let newer: Vec<_> =
-            self.epochs.rows().iter().copied().filter(|&(_, start)| start >= settled_end).collect();
+            self.epochs.rows().iter().copied().filter(|&(_, start)| start >= flushed_end).collect();
         self.epochs = EpochTable::default();
         for (epoch, start) in settled.into_iter().chain(newer) {
             if self.epochs.last().is_none_or(|last| last < epoch) {
@@ -109,15 +109,15 @@ impl Partition {
 
     /// Records that the oldest batches were flushed to the segment `extent` during replay, to free memory. No log records this yet, so
     /// their entries stay needed until one does.
-    pub fn settled_by_replay(&mut self, extent: SegmentExtent) {
+    pub fn flushed_by_replay(&mut self, extent: SegmentExtent) {
         while let Some(batch) = self.tail.pop_below(extent.end) {
             self.needed.note(batch.place);
-            super::remember(&mut self.producers_settled, &batch);
+            super::remember(&mut self.producers_flushed, &batch);
         }
         self.segments.settle(extent);
         self.segments.close();
-        self.settled_end = extent.end;
-        self.settled_durably = extent.end;
+        self.flushed_end = extent.end;
+        self.flushed_durably = extent.end;
     }
 
     /// Marks the partition as having missing or unusable files. It is read-only until a startup finds them all.
@@ -148,8 +148,8 @@ impl Partition {
         if self.end < self.log_start {
             self.end = self.log_start;
             self.high_watermark = self.log_start;
-            self.settled_end = self.log_start;
-            self.settled_durably = self.log_start;
+            self.flushed_end = self.log_start;
+            self.flushed_durably = self.log_start;
         }
     }
 

@@ -270,13 +270,13 @@ impl Partition {
     pub fn beginning(&self, offset: Offset) -> (Position, PartitionState) {
         let shape = self.shape();
         let epoch = self.epochs.at(Offset(offset.get() - 1)).unwrap_or(shape.start.epoch);
-        let mut producers = self.producers_settled.clone();
+        let mut producers = self.producers_flushed.clone();
         producers.truncate(offset);
         let upto = |&(of, start): &(LeaderEpoch, Offset)| of <= epoch && start <= offset;
         let voters = self.replication.iter().flat_map(|replicated| &replicated.voters);
         let state = PartitionState {
             log_start: offset,
-            settled_end: offset,
+            flushed_end: offset,
             end: offset,
             segments: Vec::new(),
             epochs: self.epochs.rows().iter().copied().filter(upto).collect(),
@@ -297,7 +297,7 @@ impl Partition {
 
     /// Returns the uncommitted batches written at or before `place`. The log must keep them, by relogging them if necessary.
     pub(crate) fn uncommitted_since(&self, place: LogPlace) -> impl Iterator<Item = &TailBatch> {
-        let from = self.high_watermark.max(self.settled_end);
+        let from = self.high_watermark.max(self.flushed_end);
         let batches = self.tail.from(from).filter(move |batch| batch.next_offset > from);
         batches.take_while(move |batch| self.is_replicated() && batch.place <= place)
     }

@@ -133,10 +133,10 @@ fn extent(from: i64, end: i64) -> SegmentExtent {
 
 /// Logs the state of a partition at `sequence`, durably.
 fn log_state(partition: &mut Partition, sequence: u64) -> PartitionState {
-    let (settled_end, truncations) = (partition.settled_end(), partition.truncations());
+    let (flushed_end, truncations) = (partition.flushed_end(), partition.truncations());
     partition.state_logging(place(sequence));
     let state = partition.state();
-    partition.state_logged(place(sequence), settled_end, truncations);
+    partition.state_logged(place(sequence), flushed_end, truncations);
     state
 }
 
@@ -178,12 +178,12 @@ fn a_batch_that_is_cut_at_the_log_start_is_needed_until_a_later_state_ends_there
     partition.truncate(partition.cut_at(Offset(0)).unwrap(), place(12));
     assert_eq!((partition.log_start(), partition.end()), (Offset(5), Offset(5)));
     assert_eq!(partition.needed_place(), Some(place(2)), "the state does not reach as far as the cut");
-    assert_eq!(log_state(&mut partition, 20).settled_end, Offset(5));
+    assert_eq!(log_state(&mut partition, 20).flushed_end, Offset(5));
     assert_eq!(partition.needed_place(), Some(place(20)));
 }
 
 #[test]
-fn a_state_logged_before_a_cut_settles_nothing_behind_it() {
+fn state_logged_before_a_truncation_flushes_nothing_beyond_it() {
     let mut partition = partition(3, 3);
     partition.settled(extent(0, 6));
     partition.state_logging(place(10));
@@ -220,7 +220,7 @@ fn a_replayed_state_remembers_producers_epochs_and_log_start() {
 }
 
 #[test]
-fn only_what_is_durably_settled_is_evicted() {
+fn only_durably_flushed_batches_are_evicted() {
     let mut partition = partition(4, 4);
     partition.settled(extent(0, 6));
     partition.evict(place(99));

@@ -135,7 +135,7 @@ impl Replicas {
             // majority without it.
             return;
         }
-        let position = Position { epoch: replication.log_start_epoch, offset: state.settled_end };
+        let position = Position { epoch: replication.log_start_epoch, offset: state.flushed_end };
         let (shape, vote) = (partition.shape(), partition.vote());
         // It has already restarted there, and its disk is slower than the leader's retry. Restarting again would keep it from ever
         // responding.

@@ -8,7 +8,7 @@ use ringmain_wire::batch::blank;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, PartitionIndex, ShardId, TopicId};
 use ringmain_wire::peer::Peer;
 
-use crate::store::settle::SettleConfig;
+use crate::store::settle::SegmentFlushConfig;
 use crate::store::{Store, StoreConfig, UpkeepConfig};
 use crate::time::Mono;
 
@@ -52,7 +52,7 @@ pub(super) fn store(memory_bytes: usize) -> Store {
         leader_epoch: LeaderEpoch(1),
         tail_bytes_max: memory_bytes,
         gathered_bytes_max: memory_bytes,
-        settle: SettleConfig::within(memory_bytes, commit.log_bytes_max),
+        settle: SegmentFlushConfig::within(memory_bytes, commit.log_bytes_max),
         upkeep: UpkeepConfig::default(),
         commit,
     };

@@ -72,7 +72,7 @@ impl Store {
         }
         if let Some(code) = self.pressure(is_urgent, batch.len()) {
             if !self.lacks_next_file() {
-                self.hurry_for(is_urgent, batch.len());
+                self.hurry_flush_for(is_urgent, batch.len());
             }
             return ProduceOutcome::Refused(code);
         }

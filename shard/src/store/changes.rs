@@ -68,11 +68,11 @@ impl Store {
         let place = self.log_place(sequence);
         let here = resident(&mut self.residents, slot);
         let charged = here.partition.tail().charged_bytes();
-        let cuts_settled = end < here.partition.settled_end();
+        let truncates_flushed = end < here.partition.flushed_end();
         let void = here.partition.truncate(end, place);
         here.synced_upto = here.synced_upto.min(end);
         self.tail_bytes -= charged - here.partition.tail().charged_bytes();
-        if cuts_settled {
+        if truncates_flushed {
             here.open_index = None;
             self.reading.forget(id, None, effects);
         }

@@ -16,7 +16,7 @@ pub struct StoreCounters {
     /// Syncs of log files, for commit groups that were written without a sync.
     pub log_syncs: u64,
     /// Bytes flushed to segments.
-    pub settled_bytes: u64,
+    pub flushed_bytes: u64,
     /// The part of those bytes that was not rewritten because their log file was linked as a segment.
     pub shared_bytes: u64,
     /// Batches relogged.

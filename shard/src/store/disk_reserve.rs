@@ -25,7 +25,7 @@ pub(super) struct KeptRoom {
     /// The other shards have yet to be notified that the reserve was released.
     is_news: bool,
     /// While the reserve is released: whether flushing frees more space than it uses.
-    lets_settle: bool,
+    allows_flush: bool,
 }
 
 #[derive(Debug, Default)]
@@ -48,14 +48,14 @@ impl KeptRoom {
         if let State::GivenUp(due) = self.state { Some(due) } else { None }
     }
 
-    pub(super) fn holds_settling_up(&self) -> bool {
-        self.is_given_up() && !self.lets_settle
+    pub(super) fn blocks_flushing(&self) -> bool {
+        self.is_given_up() && !self.allows_flush
     }
 
     fn give_up(&mut self, now: Mono) {
         if self.comes_back && !self.is_given_up() {
             self.state = State::GivenUp(now + RETRY_AFTER);
-            self.lets_settle = false;
+            self.allows_flush = false;
         }
     }
 }
@@ -117,8 +117,8 @@ impl Store {
                 return;
             }
         }
-        self.kept_room.lets_settle = self.gives_log_files_for(self.config.commit.first_file_bytes / 2);
-        if self.kept_room.lets_settle {
+        self.kept_room.allows_flush = self.flush_frees_log_files(self.config.commit.first_file_bytes / 2);
+        if self.kept_room.allows_flush {
             self.settling.note_refusal(false);
         }
     }

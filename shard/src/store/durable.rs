@@ -190,8 +190,8 @@ impl Store {
                 let ticket = ticket.and_then(|ticket| self.handle_deleted_here(entry.slot, offset, ticket));
                 (ticket, offset, true)
             }
-            PendingKind::State { settled_end, truncations } => {
-                partition.state_logged(place, settled_end, truncations);
+            PendingKind::State { flushed_end, truncations } => {
+                partition.state_logged(place, flushed_end, truncations);
                 let charged = partition.tail().charged_bytes();
                 self.settling.leaving.push(partition.let_go_compacted());
                 self.tail_bytes -= charged - partition.tail().charged_bytes();

@@ -64,7 +64,7 @@ impl Store {
                 }
             }
             (StoreToken::Settle(job), result) => {
-                if let Err(problem) = self.handle_settle_step(now, job, result, effects) {
+                if let Err(problem) = self.handle_flush_step(now, job, result, effects) {
                     self.stop(&problem, effects);
                 }
             }

@@ -75,7 +75,7 @@ use reading::{Reading, ReadingConfig};
 use removal::Removal;
 use replicated::Advanced;
 use retention::Retention;
-use settle::{SettleConfig, Settling};
+use settle::{SegmentFlushConfig, Settling};
 use sharing::{Sharing, Sparse};
 use token::StoreToken;
 use uncommitted::Uncommitted;
@@ -107,7 +107,7 @@ pub struct StoreConfig {
     /// Memory limit for appends whose write has not started; appends are refused at the limit.
     pub gathered_bytes_max: usize,
     /// How appended records are flushed out of the log and memory.
-    pub settle: SettleConfig,
+    pub settle: SegmentFlushConfig,
     /// How segments are inspected.
     pub upkeep: UpkeepConfig,
 }

@@ -56,8 +56,8 @@ pub(super) enum PendingKind {
     Truncate { end: Offset, ticket: Option<Ticket> },
     /// The records below `offset` may be deleted.
     LogStart { offset: Offset, ticket: Option<Ticket> },
-    /// Everything below `settled_end` is in segments, as of truncation count `truncations`.
-    State { settled_end: Offset, truncations: u64 },
+    /// Everything below `flushed_end` is in segments, as of truncation count `truncations`.
+    State { flushed_end: Offset, truncations: u64 },
     /// The batch at `base_offset` is relogged.
     Carried { base_offset: Offset },
     /// A leader epoch begins.

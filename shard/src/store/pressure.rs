@@ -52,9 +52,9 @@ impl Store {
             return true;
         }
         match self.pressure(false, bytes) {
-            None => !self.settling.falls_behind(self.counters.settled_bytes, &self.config.settle),
+            None => !self.settling.falls_behind(self.counters.flushed_bytes, &self.config.settle),
             Some(Reason::OverBudget) => {
-                self.hurry_for(false, bytes);
+                self.hurry_flush_for(false, bytes);
                 false
             }
             Some(_) => true,
@@ -67,7 +67,7 @@ impl Store {
     }
 
     /// Prompts flushing to free space for a batch that did not fit.
-    pub(super) fn hurry_for(&mut self, is_metadata: bool, bytes: usize) {
+    pub(super) fn hurry_flush_for(&mut self, is_metadata: bool, bytes: usize) {
         let gathered = self.commit.gathered_bytes() + bytes;
         let lacks_log = self.lacks_log(is_metadata, gathered);
         // Only the disk is behind. A flush cycle would free nothing and would copy data needlessly.
@@ -132,7 +132,7 @@ impl Store {
     pub fn request_capacity_as_follower(&mut self, id: PartitionId, bytes: usize) -> bool {
         let has_capacity = self.has_room_for_copy(id, bytes);
         if !has_capacity && !self.lacks_next_file() {
-            self.hurry_for(id == PartitionId::METADATA, bytes);
+            self.hurry_flush_for(id == PartitionId::METADATA, bytes);
         }
         has_capacity
     }

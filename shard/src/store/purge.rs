@@ -22,7 +22,7 @@ impl Resident {
     /// one.
     pub(super) fn has_aborted_unclosed(&self, kept: usize) -> bool {
         let (partition, transactions) = (&self.partition, self.partition.transactions());
-        let closed_end = partition.segments().open().map_or(partition.settled_end(), |open| open.base);
+        let closed_end = partition.segments().open().map_or(partition.flushed_end(), |open| open.base);
         transactions.aborted_count() > kept && transactions.aborted_from(closed_end) > kept
     }
 
@@ -33,7 +33,7 @@ impl Resident {
             return None;
         }
         let open = partition.segments().open().map_or(Offset(i64::MAX), |open| open.base);
-        let upto = open.min(partition.stable_end()).min(partition.settled_durably());
+        let upto = open.min(partition.stable_end()).min(partition.flushed_durably());
         let closed = partition.segments().extents().iter().take_while(|extent| extent.end <= upto);
         let has_aborted =
             |extent: &SegmentExtent| transactions.aborted_within(extent.base..extent.end).next().is_some();
@@ -55,7 +55,7 @@ impl Store {
     pub(super) fn handle_purged(&mut self, slot: Slot, end: Offset) {
         let partition = &mut resident(&mut self.residents, slot).partition;
         let charged = partition.tail().charged_bytes();
-        self.settling.leaving.push(partition.let_go_below(end));
+        self.settling.leaving.push(partition.evict_flushed_below(end));
         self.tail_bytes -= charged - partition.tail().charged_bytes();
         partition.forget_aborted(end);
     }

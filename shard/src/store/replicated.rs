@@ -201,12 +201,12 @@ impl Store {
         let place = self.log_place(sequence);
         let here = resident(&mut self.residents, slot);
         let charged = here.partition.tail().charged_bytes();
-        let cuts_settled = position.offset < here.partition.settled_end();
+        let truncates_flushed = position.offset < here.partition.flushed_end();
         let void = here.partition.cut(position, place);
         here.synced_upto = here.synced_upto.min(position.offset);
         here.truncated = Some(sequence);
         self.tail_bytes -= charged - here.partition.tail().charged_bytes();
-        if cuts_settled {
+        if truncates_flushed {
             here.open_index = None;
             self.reading.forget(id, None, effects);
         }
@@ -237,7 +237,7 @@ impl Store {
         let is_metadata = id == PartitionId::METADATA;
         if let Some(code) = self.pressure_on_copies(is_metadata, batch.len()) {
             if !self.lacks_next_file() {
-                self.hurry_for(is_metadata, batch.len());
+                self.hurry_flush_for(is_metadata, batch.len());
             }
             return Err(code);
         }
@@ -357,7 +357,7 @@ impl Store {
         effects: &mut Effects<M>,
     ) -> Result<(), Reason> {
         let slot = self.slot(id)?;
-        let sequence = self.commit.append_restart(id, state.settled_end, &state.encode()).map_err(code_of)?;
+        let sequence = self.commit.append_restart(id, state.flushed_end, &state.encode()).map_err(code_of)?;
         let place = self.log_place(sequence);
         let here = resident(&mut self.residents, slot);
         let before = here.partition.restarted(state, place);

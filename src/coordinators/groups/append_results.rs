@@ -18,14 +18,14 @@ const RECORDS_A_STEP: usize = 2;
 impl Coordinator {
     /// Applies completed appends in log order. Of a large append only the first chunk is applied; the rest follows when there is time.
     pub(super) fn settle(&mut self, now: Now) {
-        while !self.out.journal.is_settling() && self.settle_next(now) {}
+        while !self.out.journal.is_settling() && self.flush_next(now) {}
     }
 
     /// Continues applying a large append, then handles the requests that have waited for it.
     pub(super) fn go_on_settling(&mut self, now: Now, topics: &dyn Topics, left: &mut Allowance) {
         while left.is_left() && self.out.journal.is_settling() {
             left.spend(RECORDS_AT_ONCE / RECORDS_A_STEP);
-            self.settle_next(now);
+            self.flush_next(now);
         }
         if !self.out.journal.is_settling() {
             for (ticket, request) in core::mem::take(&mut self.behind) {
@@ -35,7 +35,7 @@ impl Coordinator {
     }
 
     /// Applies the next completed append or chunk. Returns whether there was one.
-    fn settle_next(&mut self, now: Now) -> bool {
+    fn flush_next(&mut self, now: Now) -> bool {
         let Some(settled) = self.out.journal.poll_settled(RECORDS_AT_ONCE) else { return false };
         let Settled { mut records, transaction, then, result, may_be_stored } = settled;
         let producer = transaction.map(|it| it.holder.producer);

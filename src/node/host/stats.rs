@@ -203,7 +203,7 @@ impl ShardHost {
             groups,
             group_bytes,
             log_syncs,
-            settled_bytes,
+            flushed_bytes,
             shared_bytes,
             carried,
             log_files_recycled,
@@ -266,7 +266,7 @@ impl ShardHost {
             ("log_groups_total", groups),
             ("log_group_bytes_total", group_bytes),
             ("log_syncs_total", log_syncs),
-            ("settled_bytes_total", settled_bytes),
+            ("settled_bytes_total", flushed_bytes),
             ("shared_bytes_total", shared_bytes),
             ("shared_files_reused_total", shared_files_reused),
             ("log_files_allocated_total", log_files_allocated),
@@ -305,7 +305,7 @@ impl ShardHost {
 impl ShardState {
     fn sizes(&self) -> Vec<(PartitionId, u64)> {
         let size = |partition: &Partition| {
-            let unsettled = partition.tail().from(partition.settled_end());
+            let unsettled = partition.tail().from(partition.flushed_end());
             let unsettled: usize = unsettled.map(|batch| batch.bytes.len()).sum();
             (partition.id(), partition.segments().bytes() + unsettled as u64)
         };

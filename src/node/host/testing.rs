@@ -9,7 +9,7 @@ use ringmain_shard::effect::{Effect, FileId, FileOperation};
 use ringmain_shard::event::{ConnectionId, Encryption, Ends, Event, FileOutcome, Listener, Received};
 use ringmain_shard::host::Host;
 use ringmain_shard::partition::Partition;
-use ringmain_shard::store::settle::SettleConfig;
+use ringmain_shard::store::settle::SegmentFlushConfig;
 use ringmain_shard::store::{StoreConfig, UpkeepConfig};
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wal::commit::GroupCommitConfig;
@@ -315,7 +315,7 @@ pub(crate) fn config(shard: ShardId, shards: u16) -> HostConfig {
             leader_epoch: EPOCH,
             tail_bytes_max: MEMORY_BYTES,
             gathered_bytes_max: MEMORY_BYTES / 4,
-            settle: SettleConfig::within(MEMORY_BYTES, LOG_BYTES),
+            settle: SegmentFlushConfig::within(MEMORY_BYTES, LOG_BYTES),
             upkeep,
         },
         lent_bytes_max: LENT_BYTES_MAX_DEFAULT,

@@ -9,7 +9,7 @@ use ringmain_shard::event::{FileError, FileOutcome};
 use ringmain_shard::partition::Partition;
 use ringmain_shard::partition::tail::TailBatch;
 use ringmain_shard::recovery::Recovered;
-use ringmain_shard::store::settle::job::{SettleJob, Settled};
+use ringmain_shard::store::settle::job::{SegmentFlushJob, Settled};
 use ringmain_wal::names::{
     PARTITIONS_DIRECTORY, SegmentName, SegmentPart, parse_partition_directory, parse_segment_name,
     partition_directory, segment_file_name, stray_file_name,
@@ -57,8 +57,8 @@ pub(super) fn read_all(
             return Err(BootError::MetadataSegment(problem));
         }
     }
-    let settled_end = partition.settled_end();
-    let in_tail = partition.tail().from(settled_end);
+    let flushed_end = partition.flushed_end();
+    let in_tail = partition.tail().from(flushed_end);
     batches.extend(in_tail.map(|batch| (batch.base_offset, batch.bytes.clone())));
     Ok(batches)
 }
@@ -271,10 +271,10 @@ pub(super) fn relieve(
             if held <= tail_bytes_max / 2 || batches.is_empty() {
                 break;
             }
-            let job = SettleJob::new(FileId(0), partition.id(), None, false, &batches, now);
+            let job = SegmentFlushJob::new(FileId(0), partition.id(), None, false, &batches, now);
             let before = partition.tail().charged_bytes();
             match perform(directory, job) {
-                Ok(Settled { extent, .. }) => partition.settled_by_replay(extent),
+                Ok(Settled { extent, .. }) => partition.flushed_by_replay(extent),
                 Err(error) if NO_SPACE.contains(&error.errno) => return Ok(true),
                 // The tail stays in memory, and its shard handles the obstacle later.
                 Err(error) if FileError::Failed(error.errno).is_about_path() => break,
@@ -287,7 +287,7 @@ pub(super) fn relieve(
 }
 
 /// Executes a job's operations in sequence.
-fn perform(directory: &mut dyn Directory, mut job: SettleJob) -> Result<Settled, DirectoryError> {
+fn perform(directory: &mut dyn Directory, mut job: SegmentFlushJob) -> Result<Settled, DirectoryError> {
     let path = job.path();
     while let Some(operation) = job.poll(usize::MAX) {
         let mut outcome = FileOutcome::Done;

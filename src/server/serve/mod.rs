@@ -38,7 +38,7 @@ use ringmain_node::kafka::DiskRoom;
 use ringmain_shard::mailbox::mesh;
 pub use ringmain_shard::ring::Driver;
 use ringmain_shard::ring::{Doorbell, Rendezvous, probe_direct_io};
-use ringmain_shard::store::settle::SettleConfig;
+use ringmain_shard::store::settle::SegmentFlushConfig;
 use ringmain_shard::store::{SharingConfig, StoreConfig, UpkeepConfig};
 use ringmain_tls::Tls;
 use ringmain_wal::block::BLOCK_BYTES;
@@ -547,10 +547,10 @@ fn announce(options: &ServeOptions, addresses: Addresses, driver: &Choice, start
 
 /// Returns the flush configuration for a shard with this much memory. A log file can be kept as a segment only if memory can hold it while
 /// the next file is filled.
-fn settling(options: &ServeOptions, tail_bytes_max: usize) -> SettleConfig {
-    let config = SettleConfig::within(tail_bytes_max, options.log_bytes_max);
+fn settling(options: &ServeOptions, tail_bytes_max: usize) -> SegmentFlushConfig {
+    let config = SegmentFlushConfig::within(tail_bytes_max, options.log_bytes_max);
     let can_share = options.writes_once && tail_bytes_max as u64 >= 3 * log_file_bytes(options.log_bytes_max);
-    SettleConfig { sharing: can_share.then(|| SharingConfig::within(config.start_bytes)), ..config }
+    SegmentFlushConfig { sharing: can_share.then(|| SharingConfig::within(config.start_bytes)), ..config }
 }
 
 /// Returns the log file size: a fifth of the log, so that a file can always be released. It is bounded so that the largest commit group

@@ -319,7 +319,7 @@ impl KillReport {
             "history_records_acknowledged": self.churn.records,
             "history_records_gone": self.churn.records_gone,
             "topics_deleted": self.churn.topics_deleted,
-            "settled_bytes": self.upkeep.settled_bytes,
+            "settled_bytes": self.upkeep.flushed_bytes,
             "log_files_recycled": self.upkeep.log_files,
             "segments_inspected": self.upkeep.inspected,
             "index_files_written": self.upkeep.indexes_written,
@@ -339,7 +339,7 @@ impl KillReport {
         let needs = [
             ("records that went", churn.records_gone, both(options.churn)),
             ("topics deleted", churn.topics_deleted, both(options.churn)),
-            ("bytes settled", upkeep.settled_bytes, both(options.churn)),
+            ("bytes settled", upkeep.flushed_bytes, both(options.churn)),
             ("segments inspected", upkeep.inspected, both(options.churn)),
             ("index files written", upkeep.indexes_written, both(options.churn)),
             (
@@ -406,7 +406,7 @@ impl fmt::Display for KillReport {
         if options.churn {
             let ChurnCounts { records, records_gone, topics_deleted } = self.churn;
             let Upkeep {
-                settled_bytes,
+                flushed_bytes,
                 log_files,
                 inspected,
                 indexes_written,
@@ -420,7 +420,7 @@ impl fmt::Display for KillReport {
             writeln!(
                 out,
                 "{} MiB settled, {log_files} log files recycled, {inspected} segments inspected",
-                settled_bytes >> 20
+                flushed_bytes >> 20
             )?;
             writeln!(
                 out,

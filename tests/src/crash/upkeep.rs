@@ -16,7 +16,7 @@ use super::session::Session;
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Upkeep {
     /// Bytes put into segments.
-    pub(super) settled_bytes: u64,
+    pub(super) flushed_bytes: u64,
     /// Log files given back.
     pub(super) log_files: u64,
     /// Segments read whole and found sound.
@@ -43,7 +43,7 @@ impl Upkeep {
                 value => return Err(Violation::FalseAlarm { counter, value }.into()),
             }
         }
-        self.settled_bytes += sum("settled_bytes_total");
+        self.flushed_bytes += sum("settled_bytes_total");
         self.log_files += sum("log_files_recycled_total");
         self.inspected += sum("segments_inspected_total");
         self.indexes_written += sum("index_files_written_total");

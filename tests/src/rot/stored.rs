@@ -76,7 +76,7 @@ impl Stored {
             bytes.truncate(read.unwrap_or(0));
             stored.read_segment(partition, &bytes, (extent.base, extent.end))?;
         }
-        for batch in partition.tail().from(partition.settled_end()) {
+        for batch in partition.tail().from(partition.flushed_end()) {
             check(&batch.bytes).map_err(|error| format!("a batch in memory is damaged: {error}"))?;
             stored.take_batch(&batch.bytes)?;
         }

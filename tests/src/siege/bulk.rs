@@ -64,7 +64,7 @@ struct BulkReport {
     pushed_back: u64,
     writing: Duration,
     reading: Duration,
-    settled_bytes: u64,
+    flushed_bytes: u64,
     highs: Highs,
     memory_bytes_max: u64,
     log_bytes_max: u64,
@@ -105,14 +105,14 @@ pub fn run(options: &BulkOptions) -> Result<(), SiegeError> {
     let reading = started.elapsed();
     let healthy = healthy.finish()?;
 
-    let settled_bytes = Owners::ask(&mut session)?.count("settled_bytes_total");
+    let flushed_bytes = Owners::ask(&mut session)?.count("settled_bytes_total");
     let report = BulkReport {
         bytes,
         batches,
         pushed_back,
         writing,
         reading,
-        settled_bytes,
+        flushed_bytes,
         highs: watch.finish()?,
         memory_bytes_max: shards * options.memory_bytes as u64 + OTHER_BYTES_MAX,
         log_bytes_max: shards * (options.log_bytes + LOG_EXCESS_BYTES),
@@ -287,7 +287,7 @@ impl BulkReport {
         if log_bytes > self.log_bytes_max {
             return Err(SiegeError::broken("the log stays within its configured size"));
         }
-        if self.settled_bytes < self.bytes.saturating_sub(self.memory_bytes_max) {
+        if self.flushed_bytes < self.bytes.saturating_sub(self.memory_bytes_max) {
             return Err(SiegeError::broken("what does not fit into memory lies in segments"));
         }
         Ok(())
@@ -318,7 +318,7 @@ impl fmt::Display for BulkReport {
         write!(
             out,
             "{} MiB settled; resident memory at most {} of {} MiB, log at most {} of {} MiB",
-            self.settled_bytes >> 20,
+            self.flushed_bytes >> 20,
             resident_bytes >> 20,
             self.memory_bytes_max >> 20,
             log_bytes >> 20,

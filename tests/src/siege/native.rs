@@ -93,13 +93,13 @@ pub fn run(options: &NativeOptions) -> Result<(), SiegeError> {
 /// Until the broker has settled what was produced: nobody pays for who was before.
 fn rest(address: SocketAddr) -> Result<(), SiegeError> {
     let mut session = Session::connect(address)?.0;
-    let mut settled_bytes = None;
+    let mut flushed_bytes = None;
     loop {
         let now = Some(Owners::ask(&mut session)?.count("settled_bytes_total"));
-        if settled_bytes == now {
+        if flushed_bytes == now {
             return Ok(());
         }
-        settled_bytes = now;
+        flushed_bytes = now;
         pause(REST);
     }
 }

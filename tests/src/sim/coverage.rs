@@ -59,7 +59,7 @@ counters! {
     /// Those whose batch had to be looked for in a segment.
     truncations_in_segments = "truncation looked for in a segment",
     /// Bytes put into segments.
-    settled_bytes = "bytes settled",
+    flushed_bytes = "bytes settled",
     /// Of these, those whose log file has stayed.
     shared_bytes = "bytes settled where they stood",
     /// Such files that became log files again.

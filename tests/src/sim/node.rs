@@ -443,7 +443,7 @@ impl World {
             let counters = shard.host.store().counters();
             self.met.fetches_held_back += shard.host.fetches_held_back();
             self.met.produces_held_back += shard.host.produces_held_back();
-            self.met.settled_bytes += counters.settled_bytes;
+            self.met.flushed_bytes += counters.flushed_bytes;
             self.met.shared_bytes += counters.shared_bytes;
             self.met.shared_files_reused += counters.shared_files_reused;
             self.met.log_files_allocated += counters.log_files_allocated;

@@ -80,7 +80,7 @@ impl World {
         let contents = self.contents(shard, id)?;
         let Some(partition) = self.node.shard(shard).host.store().partition(id) else { return Ok(()) };
         let (log_start, end) = (partition.log_start(), partition.end());
-        let settled_end = partition.settled_end();
+        let flushed_end = partition.flushed_end();
         let stored = (end.get() - log_start.get()) as u64;
         let reach = if self.random.workload.chance(700) { stored.min(8) } else { stored };
         let offset = Offset(end.get() - self.random.workload.below(reach + 1) as i64);
@@ -97,7 +97,7 @@ impl World {
             }
             Err(_) => return Ok(()),
         }
-        self.met.truncations_below_settled += u64::from(offset < settled_end);
+        self.met.truncations_below_settled += u64::from(offset < flushed_end);
         if self.random.workload.chance(150) {
             let ending = if self.random.workload.chance(500) { Ending::Kill } else { Ending::PowerLoss };
             self.node.arm(ending);

@@ -5,7 +5,7 @@ use core::time::Duration;
 use ringmain::host::LENT_BYTES_MAX_DEFAULT;
 use ringmain_shard::store::SharingConfig;
 use ringmain_shard::store::UpkeepConfig;
-use ringmain_shard::store::settle::SettleConfig;
+use ringmain_shard::store::settle::SegmentFlushConfig;
 
 use super::random::Random;
 use super::{MICROSECOND, MILLISECOND};
@@ -62,7 +62,7 @@ pub(super) struct Plan {
     /// Bytes of each log.
     pub(super) log_bytes_max: u64,
     /// How batches get into segments.
-    pub(super) settle: SettleConfig,
+    pub(super) settle: SegmentFlushConfig,
     /// How often segments are inspected.
     pub(super) upkeep: UpkeepConfig,
     /// Clients cannot choose the shard they connect to.
@@ -164,8 +164,8 @@ impl Plan {
 }
 
 /// From a store that settles all the time, a batch at a time, to one that hardly ever does.
-pub(super) fn draw_settling(random: &mut Random, tail_bytes_max: usize) -> SettleConfig {
-    SettleConfig {
+pub(super) fn draw_settling(random: &mut Random, tail_bytes_max: usize) -> SegmentFlushConfig {
+    SegmentFlushConfig {
         start_bytes: *random.pick(&[32 << 10, 96 << 10, 256 << 10, 16 << 20]),
         press_bytes: *random.pick(&[0, 32 << 10, 96 << 10, tail_bytes_max / 4 * 3]),
         small_tail_bytes: *random.pick(&[0, 1 << 10, 64 << 10]),

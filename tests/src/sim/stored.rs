@@ -83,8 +83,8 @@ pub(super) fn batches(disk: &Disk, partition: &Partition, end: Offset) -> Result
             }
         }
     }
-    let settled_end = partition.segments().extents().last().map_or(Offset::ZERO, |extent| extent.end);
-    let in_memory = partition.tail().from(settled_end.max(partition.settled_end()));
+    let flushed_end = partition.segments().extents().last().map_or(Offset::ZERO, |extent| extent.end);
+    let in_memory = partition.tail().from(flushed_end.max(partition.flushed_end()));
     batches.extend(in_memory.filter(|stored| stored.next_offset <= end).map(|stored| stored.bytes.clone()));
     Ok(batches)
 }

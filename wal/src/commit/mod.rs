@@ -233,11 +233,11 @@ impl GroupCommit {
     pub fn append_state(
         &mut self,
         partition: PartitionId,
-        settled_end: Offset,
+        flushed_end: Offset,
         state: &[u8],
     ) -> Result<Sequence, Refused> {
         assert!(!state.is_empty(), "a state has bytes");
-        self.append(bare_head(entry_kind_of(state), partition, LeaderEpoch(0), settled_end), state)
+        self.append(bare_head(entry_kind_of(state), partition, LeaderEpoch(0), flushed_end), state)
     }
 
     /// Appends an encoded [`PartitionState`](crate::state::PartitionState) that supersedes all earlier entries of the partition. Returns
@@ -248,10 +248,10 @@ impl GroupCommit {
     pub fn append_restart(
         &mut self,
         partition: PartitionId,
-        settled_end: Offset,
+        flushed_end: Offset,
         state: &[u8],
     ) -> Result<Sequence, Refused> {
-        self.append(bare_head(EntryKind::Restart, partition, LeaderEpoch(0), settled_end), state)
+        self.append(bare_head(EntryKind::Restart, partition, LeaderEpoch(0), flushed_end), state)
     }
 
     /// Appends the start of a leader epoch at the partition's end, and returns the group that will make it durable.

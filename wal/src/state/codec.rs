@@ -57,7 +57,7 @@ pub(super) fn encode(state: &PartitionState) -> Vec<u8> {
     let forgetful = if state.has_forgotten() { FLAG_FORGETFUL } else { 0 };
     out.extend_from_slice(&(read_only | replicated | forgetful).to_le_bytes());
     out.extend_from_slice(&state.log_start.0.to_le_bytes());
-    out.extend_from_slice(&state.settled_end.0.to_le_bytes());
+    out.extend_from_slice(&state.flushed_end.0.to_le_bytes());
     out.extend_from_slice(&state.end.0.to_le_bytes());
     put_count(&mut out, state.segments.len());
     for segment in &state.segments {
@@ -175,7 +175,7 @@ fn decode_fields(reader: &mut Reader<'_>, is_compacted: bool) -> Option<Partitio
     let segment_bytes = if is_compacted { COMPACTED_SEGMENT_BYTES } else { SEGMENT_BYTES };
     Some(PartitionState {
         log_start: reader.offset()?,
-        settled_end: reader.offset()?,
+        flushed_end: reader.offset()?,
         end: reader.offset()?,
         segments: reader.list(segment_bytes, |reader| decode_segment(reader, is_compacted))?,
         epochs: reader.list(EPOCH_BYTES, |reader| Some((LeaderEpoch(reader.i32()?), reader.offset()?)))?,

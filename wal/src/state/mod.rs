@@ -70,7 +70,7 @@ pub struct PartitionState {
     /// The log start offset. It is above the flushed end if records were deleted before they were flushed.
     pub log_start: Offset,
     /// The flushed end: everything from the log start to this offset is synced in the segments.
-    pub settled_end: Offset,
+    pub flushed_end: Offset,
     /// The partition's end when this state was logged. The batches from the flushed end to here are elsewhere in the log.
     pub end: Offset,
     /// The segments, ordered and non-overlapping, none above the flushed end.
@@ -188,7 +188,7 @@ impl PartitionState {
     fn is_in_order(&self) -> bool {
         let Self {
             log_start,
-            settled_end,
+            flushed_end,
             end,
             segments,
             epochs,
@@ -198,13 +198,13 @@ impl PartitionState {
             replication,
             transactions,
         } = self;
-        let epochs_upto = if replication.is_some() { end } else { settled_end };
+        let epochs_upto = if replication.is_some() { end } else { flushed_end };
         Offset::ZERO <= *log_start
-            && Offset::ZERO <= *settled_end
-            && settled_end <= end
-            && (Offset::ZERO..=*settled_end).contains(compacted_upto)
+            && Offset::ZERO <= *flushed_end
+            && flushed_end <= end
+            && (Offset::ZERO..=*flushed_end).contains(compacted_upto)
             && segments.iter().all(|segment| Offset::ZERO <= segment.base && segment.base < segment.end)
-            && segments.iter().all(|segment| segment.end <= *settled_end)
+            && segments.iter().all(|segment| segment.end <= *flushed_end)
             && segments.iter().all(|segment| {
                 segment.shared.is_none_or(|file| segment.revision == 0 && is_whole_blocks(file.bytes.into()))
             })
@@ -214,7 +214,7 @@ impl PartitionState {
             && producers.is_sorted_by(|a, b| a.producer < b.producer)
             && producers.iter().all(ProducerSnapshot::is_in_order)
             && replication.as_ref().is_none_or(|replication| replication.is_in_order(*end))
-            && transactions.as_ref().is_none_or(|transactions| transactions.is_in_order(*settled_end))
+            && transactions.as_ref().is_none_or(|transactions| transactions.is_in_order(*flushed_end))
     }
 }
 

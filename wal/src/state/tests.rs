@@ -30,7 +30,7 @@ fn producer(id: i64, batches: Vec<RememberedBatch>) -> ProducerSnapshot {
 fn sample() -> PartitionState {
     PartitionState {
         log_start: Offset(10),
-        settled_end: Offset(500),
+        flushed_end: Offset(500),
         end: Offset(600),
         segments: vec![segment(0, 300), segment(300, 450)],
         epochs: vec![(LeaderEpoch(0), Offset(0)), (LeaderEpoch(3), Offset(120))],
@@ -190,7 +190,7 @@ fn other_versions_flags_and_lengths_are_refused() {
 fn what_contradicts_itself_is_neither_read_nor_written() {
     let wrongs: [fn(&mut PartitionState); 15] = [
         |state| state.log_start = Offset(-1),
-        |state| state.settled_end = Offset(449),
+        |state| state.flushed_end = Offset(449),
         |state| state.end = Offset(499),
         |state| state.segments[0].base = Offset(-1),
         |state| state.segments[0].end = Offset(0),
@@ -254,7 +254,7 @@ fn states() -> impl Strategy<Value = PartitionState> {
             };
             PartitionState {
                 log_start: Offset(log_start),
-                settled_end: Offset(offset.max(start)),
+                flushed_end: Offset(offset.max(start)),
                 end: Offset(offset.max(start) + 3),
                 segments,
                 epochs,

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use ringmain_wire::ids::Offset;
 
-use super::SettleConfig;
+use super::SegmentFlushConfig;
 use super::bucket::Bucket;
 use crate::partition::tail::{LogPlace, Tail};
 use crate::store::Store;
@@ -31,7 +31,7 @@ pub(super) struct Growth {
 }
 
 impl Growth {
-    pub(super) fn new(config: &SettleConfig) -> Self {
+    pub(super) fn new(config: &SegmentFlushConfig) -> Self {
         let bytes_min = (config.start_bytes / 2 * 3).max(2 * GROWTH_BYTES);
         Self {
             bytes_max: bytes_min,
@@ -62,7 +62,7 @@ pub(super) struct Marks {
 
 impl Marks {
     /// Records that the write of a commit group with `bytes` of records has started.
-    pub(super) fn note_group(&mut self, place: LogPlace, bytes: usize, config: &SettleConfig) {
+    pub(super) fn note_group(&mut self, place: LogPlace, bytes: usize, config: &SegmentFlushConfig) {
         self.note_recovered(bytes);
         if self.bytes_since >= config.start_bytes / PARTS_OF_WINDOW {
             self.note(place);
@@ -159,7 +159,7 @@ mod tests {
     #[test]
     fn marks_know_what_lies_behind_them() {
         let at = |sequence| LogPlace { sequence: Sequence(sequence), ..LogPlace::default() };
-        let config = SettleConfig::within(PARTS_OF_WINDOW * 4 * 100, u64::MAX);
+        let config = SegmentFlushConfig::within(PARTS_OF_WINDOW * 4 * 100, u64::MAX);
         let mut marks = Marks::default();
         for sequence in 1..=5 {
             marks.note_group(at(sequence), 60, &config);
@@ -175,7 +175,7 @@ mod tests {
     #[test]
     fn memory_grows_at_a_rate_and_does_so_again_when_it_was_given_back() {
         const MIB: usize = 1 << 20;
-        let mut growth = Growth::new(&SettleConfig::within(4096 * MIB, 1 << 30));
+        let mut growth = Growth::new(&SegmentFlushConfig::within(4096 * MIB, 1 << 30));
         let mut allowed = |second: u64, bytes: usize| {
             growth.note(Mono(second * 1_000_000_000), bytes * MIB);
             growth.bytes_max / MIB

@@ -4,7 +4,7 @@ use crate::store::SharingConfig;
 
 /// The flush configuration of a store.
 #[derive(Clone, Debug)]
-pub struct SettleConfig {
+pub struct SegmentFlushConfig {
     /// A new flush cycle begins once this many bytes were appended since the last one began.
     pub start_bytes: usize,
     /// Record memory above which flushing speeds up and the oldest flushed records are evicted. The rest is for records that arrive
@@ -29,7 +29,7 @@ pub struct SettleConfig {
     pub sharing: Option<SharingConfig>,
 }
 
-impl SettleConfig {
+impl SegmentFlushConfig {
     /// Returns the defaults for a store with a memory limit of `tail_bytes_max` and a log limit of `log_bytes_max`.
     #[must_use]
     pub fn within(tail_bytes_max: usize, log_bytes_max: u64) -> Self {

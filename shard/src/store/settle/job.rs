@@ -22,7 +22,7 @@ pub const CHUNK_BYTES: usize = 512 * 1024;
 
 /// A job that flushes one run of batches to a segment.
 #[derive(Debug)]
-pub struct SettleJob {
+pub struct SegmentFlushJob {
     file: FileId,
     partition: PartitionId,
     /// The segment's extent after the job.
@@ -81,7 +81,7 @@ pub struct Settled {
     pub index: IndexBuilder,
 }
 
-impl SettleJob {
+impl SegmentFlushJob {
     /// Creates a job that flushes the consecutive `batches`. They are appended to `open`, given with its known index, or to a new segment
     /// whose creation time is `now`.
     ///

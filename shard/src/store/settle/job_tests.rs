@@ -39,11 +39,11 @@ fn concat(batches: &[TailBatch]) -> Vec<u8> {
 }
 
 /// Carries out all steps on `file`; gives their names in order, writes that follow each other as one.
-fn run(job: &mut SettleJob, file: &mut Vec<u8>) -> Vec<&'static str> {
+fn run(job: &mut SegmentFlushJob, file: &mut Vec<u8>) -> Vec<&'static str> {
     run_in_pieces(job, file, usize::MAX)
 }
 
-fn run_in_pieces(job: &mut SettleJob, file: &mut Vec<u8>, piece_bytes: usize) -> Vec<&'static str> {
+fn run_in_pieces(job: &mut SegmentFlushJob, file: &mut Vec<u8>, piece_bytes: usize) -> Vec<&'static str> {
     let mut steps = Vec::new();
     loop {
         let announced = job.next_bytes(piece_bytes);
@@ -106,7 +106,7 @@ fn check_runs_in_pieces(piece_bytes: usize) {
     for sizes in runs {
         let run_batches = batches(sizes, base);
         base += sizes.len() as i64;
-        let mut job = SettleJob::new(FileId(1), PARTITION, open.take(), true, &run_batches, NOW);
+        let mut job = SegmentFlushJob::new(FileId(1), PARTITION, open.take(), true, &run_batches, NOW);
         run_in_pieces(&mut job, &mut file, piece_bytes);
         written.extend(concat(&run_batches));
         let Settled { extent, index } = job.finish();
@@ -125,13 +125,19 @@ fn what_ends_with_a_block_is_gone_on_with_behind_it() {
     first = batch(0, (4_096 - excess) as usize);
     assert_eq!(first.bytes.len(), 4_096);
     let mut file = Vec::new();
-    let mut job = SettleJob::new(FileId(1), PARTITION, None, true, std::slice::from_ref(&first), NOW);
+    let mut job = SegmentFlushJob::new(FileId(1), PARTITION, None, true, std::slice::from_ref(&first), NOW);
     run(&mut job, &mut file);
     assert_eq!(file.len(), 4_096, "no block is written in vain");
     let Settled { extent, index } = job.finish();
     let second = batch(1, 500);
-    let mut job =
-        SettleJob::new(FileId(1), PARTITION, Some((extent, index)), true, std::slice::from_ref(&second), NOW);
+    let mut job = SegmentFlushJob::new(
+        FileId(1),
+        PARTITION,
+        Some((extent, index)),
+        true,
+        std::slice::from_ref(&second),
+        NOW,
+    );
     assert_eq!(run(&mut job, &mut file), ["open", "write", "sync", "close"]);
     assert_eq!(file[..4_096 + second.bytes.len()], concat(&[first, second]));
 }
@@ -140,13 +146,14 @@ fn what_ends_with_a_block_is_gone_on_with_behind_it() {
 fn what_is_done_is_synced_with_every_name_that_leads_to_it() {
     let run_batches = batches(&[300], 0);
     let mut file = Vec::new();
-    let mut job = SettleJob::new(FileId(1), PARTITION, None, false, &run_batches, NOW);
+    let mut job = SegmentFlushJob::new(FileId(1), PARTITION, None, false, &run_batches, NOW);
     let steps = ["create directory", "sync parent", "replace", "write", "sync", "sync directory", "close"];
     assert_eq!(run(&mut job, &mut file), steps);
-    let mut job = SettleJob::new(FileId(1), PARTITION, None, true, &run_batches, NOW);
+    let mut job = SegmentFlushJob::new(FileId(1), PARTITION, None, true, &run_batches, NOW);
     assert_eq!(run(&mut job, &mut file), steps[2..]);
     let Settled { extent, index } = job.finish();
-    let mut job = SettleJob::new(FileId(1), PARTITION, Some((extent, index)), true, &batches(&[300], 1), NOW);
+    let mut job =
+        SegmentFlushJob::new(FileId(1), PARTITION, Some((extent, index)), true, &batches(&[300], 1), NOW);
     assert_eq!(run(&mut job, &mut file), ["open", "read", "write", "sync", "close"]);
 }
 
@@ -154,7 +161,7 @@ fn what_is_done_is_synced_with_every_name_that_leads_to_it() {
 fn a_failed_step_says_whether_the_file_is_open() {
     let run_batches = batches(&[300], 0);
     for failing in 0..7 {
-        let mut job = SettleJob::new(FileId(1), PARTITION, None, false, &run_batches, NOW);
+        let mut job = SegmentFlushJob::new(FileId(1), PARTITION, None, false, &run_batches, NOW);
         for _ in 0..failing {
             job.poll(usize::MAX).unwrap();
             assert_eq!(job.handle(Ok(FileOutcome::Done)), Ok(false));
@@ -168,10 +175,11 @@ fn a_failed_step_says_whether_the_file_is_open() {
 #[test]
 fn a_block_that_comes_back_short_is_never_written_again() {
     let mut file = Vec::new();
-    let mut job = SettleJob::new(FileId(1), PARTITION, None, true, &batches(&[300], 0), NOW);
+    let mut job = SegmentFlushJob::new(FileId(1), PARTITION, None, true, &batches(&[300], 0), NOW);
     run(&mut job, &mut file);
     let Settled { extent, index } = job.finish();
-    let mut job = SettleJob::new(FileId(1), PARTITION, Some((extent, index)), true, &batches(&[300], 1), NOW);
+    let mut job =
+        SegmentFlushJob::new(FileId(1), PARTITION, Some((extent, index)), true, &batches(&[300], 1), NOW);
     job.poll(usize::MAX).unwrap();
     assert_eq!(job.handle(Ok(FileOutcome::Done)), Ok(false));
     assert!(matches!(job.poll(usize::MAX), Some(FileOperation::Read { .. })));
@@ -181,7 +189,7 @@ fn a_block_that_comes_back_short_is_never_written_again() {
 
 /// What a job does about a new segment that cannot be opened, once for each of `errors`, and how it ends.
 fn clear(errors: &[i32]) -> (Vec<String>, Option<String>, bool) {
-    let mut job = SettleJob::new(FileId(1), PARTITION, None, true, &batches(&[100], 7), NOW);
+    let mut job = SegmentFlushJob::new(FileId(1), PARTITION, None, true, &batches(&[100], 7), NOW);
     let (mut tried, mut errors) = (Vec::new(), errors.iter());
     loop {
         let result = match job.poll(usize::MAX).expect("not done yet") {

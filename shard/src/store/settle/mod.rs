@@ -30,8 +30,8 @@ use crate::time::{Mono, Now};
 
 use self::bucket::Bucket;
 use self::cache::{Growth, Leaving, Marks};
-pub use self::config::SettleConfig;
-use self::job::{SettleJob, Settled};
+pub use self::config::SegmentFlushConfig;
+use self::job::{SegmentFlushJob, Settled};
 use self::stranded::Stranded;
 use self::windows::Window;
 use super::aging::Aged;
@@ -97,7 +97,7 @@ pub(super) struct Settling {
 
 #[derive(Debug)]
 struct Running {
-    job: SettleJob,
+    job: SegmentFlushJob,
     /// The partition's truncation count when the job began. The job is stale if it has changed.
     truncations: u64,
     step_under_way: bool,
@@ -106,7 +106,7 @@ struct Running {
 }
 
 impl Settling {
-    pub(super) fn new(config: &SettleConfig, begins: LogPlace) -> Self {
+    pub(super) fn new(config: &SegmentFlushConfig, begins: LogPlace) -> Self {
         Self {
             window: None,
             has_ended: false,
@@ -137,7 +137,7 @@ impl Settling {
     }
 
     /// Records that the write of a commit group with records has started.
-    pub(super) fn note_group(&mut self, place: LogPlace, bytes: usize, config: &SettleConfig) {
+    pub(super) fn note_group(&mut self, place: LogPlace, bytes: usize, config: &SegmentFlushConfig) {
         self.marks.note_group(place, bytes, config);
         self.gathered_since += bytes;
         self.bucket.earn((bytes as u64).saturating_mul(config.bytes_per_byte));
@@ -171,8 +171,9 @@ impl Settling {
 
     /// Whether a job is running that writes this segment of `partition`, or any of its segments.
     pub(super) fn works_on(&self, partition: PartitionId, base: Option<Offset>) -> bool {
-        let is_its =
-            |job: &SettleJob| job.partition() == partition && base.is_none_or(|base| base == job.base());
+        let is_its = |job: &SegmentFlushJob| {
+            job.partition() == partition && base.is_none_or(|base| base == job.base())
+        };
         self.jobs.iter().flatten().any(|running| is_its(&running.job))
     }
 
@@ -206,18 +207,18 @@ impl Store {
     pub(super) fn settle<M>(&mut self, now: Now, effects: &mut Effects<M>) {
         self.settling.has_ended = false;
         self.settling.retry_at = self.settling.retry_at.filter(|&retry_at| now.mono < retry_at);
-        if self.kept_room.holds_settling_up() {
+        if self.kept_room.blocks_flushing() {
             self.settling.retry_at = Some(now.mono + RETRY_AFTER);
         }
         if self.settling.window.is_none() {
             if self.is_ready() && self.wants_window() {
-                self.begin_window();
+                self.begin_flush_cycle();
             } else if self.is_ready()
                 && !self.closing
                 && self.settling.retry_at.is_none()
                 && !self.settling.aged.is_empty()
             {
-                self.begin_partial_window();
+                self.begin_partial_flush_cycle();
             } else {
                 return self.tend_memory(now.mono);
             }
@@ -228,7 +229,7 @@ impl Store {
                 break;
             }
             let Some(id) = self.settling.queue.pop_front() else { break };
-            if self.settle_partition(id, now).is_err() {
+            if self.flush_partition(id, now).is_err() {
                 // The log is closing. The next run continues the flush.
                 return;
             }
@@ -237,8 +238,8 @@ impl Store {
         self.tend_memory(now.mono);
         self.start_steps(now.mono, effects);
         self.start_sharing_steps(effects);
-        if self.is_window_over() {
-            self.end_window();
+        if self.is_flush_cycle_complete() {
+            self.end_flush_cycle();
         }
     }
 
@@ -246,7 +247,7 @@ impl Store {
     ///
     /// # Errors
     /// Returns a message for the operator if the disk can no longer be trusted.
-    pub(super) fn handle_settle_step<M>(
+    pub(super) fn handle_flush_step<M>(
         &mut self,
         now: Now,
         place: u64,
@@ -269,7 +270,7 @@ impl Store {
             }
             Ok(false) if is_stale => {
                 self.settling.queue.push_front(running.job.partition());
-                self.give_up_job(place, effects);
+                self.abort_flush_job(place, effects);
             }
             Ok(false) => {}
             Err(error) if error.is_shortage() => {
@@ -281,7 +282,7 @@ impl Store {
                 } else {
                     self.settling.queue.push_front(running.job.partition());
                 }
-                self.give_up_job(place, effects);
+                self.abort_flush_job(place, effects);
             }
             Err(error) if running.job.is_reading() || running.job.has_lost_segment(error) => {
                 self.go_on_elsewhere(place, is_stale, error, effects);
@@ -297,7 +298,7 @@ impl Store {
     }
 
     /// Processes one partition in this cycle: flushes a run of its batches, relogs its tail, or logs its state again.
-    fn settle_partition(&mut self, id: PartitionId, now: Now) -> Result<(), Refused> {
+    fn flush_partition(&mut self, id: PartitionId, now: Now) -> Result<(), Refused> {
         // Do not wait for the files of a removed partition: there may be thousands.
         let Some(&slot) = self.slots.get(&id) else { return Ok(()) };
         if self.settling.works_on(id, None)
@@ -387,7 +388,7 @@ impl Store {
             self.settling.blocked.push(id);
             return Ok(());
         }
-        let job = SettleJob::new(file, id, open, here.has_directory, run, now.wall);
+        let job = SegmentFlushJob::new(file, id, open, here.has_directory, run, now.wall);
         if is_new {
             here.begun.insert(job.base());
             let oldest = here.partition.segments().extents().first().map_or(job.base(), |first| first.base);
@@ -431,11 +432,11 @@ impl Store {
     pub(super) fn log_state(&mut self, id: PartitionId) -> Result<Sequence, Refused> {
         let slot = self.slots[&id];
         let partition = &mut resident(&mut self.residents, slot).partition;
-        let settled_end = partition.settled_end();
-        let sequence = self.commit.append_state(id, settled_end, &partition.state().encode())?;
+        let flushed_end = partition.flushed_end();
+        let sequence = self.commit.append_state(id, flushed_end, &partition.state().encode())?;
         partition.state_logging(LogPlace { generation: self.config.commit.generation, sequence });
         let truncations = partition.truncations();
-        self.pending.push(sequence, slot, PendingKind::State { settled_end, truncations });
+        self.pending.push(sequence, slot, PendingKind::State { flushed_end, truncations });
         self.note_logged(sequence);
         Ok(sequence)
     }
@@ -452,7 +453,7 @@ impl Store {
         self.settling.paused_until = None;
         let pressed = self.is_pressed();
         let is_late =
-            pressed || self.settling.begins_to_fall_behind(self.counters.settled_bytes, &self.config.settle);
+            pressed || self.settling.begins_to_fall_behind(self.counters.flushed_bytes, &self.config.settle);
         let Some(piece_bytes) = self.piece_beside_log(is_late) else { return };
         for (place, running) in self.settling.jobs.iter_mut().enumerate() {
             let Some(running) = running.as_mut().filter(|running| !running.step_under_way) else { continue };
@@ -471,7 +472,7 @@ impl Store {
         }
     }
 
-    fn finish_job(&mut self, job: SettleJob, truncations: u64, closes: bool) {
+    fn finish_job(&mut self, job: SegmentFlushJob, truncations: u64, closes: bool) {
         let id = job.partition();
         self.settling.unblock();
         self.settling.disk_full = false;
@@ -492,7 +493,7 @@ impl Store {
             self.settling.queue.push_front(id);
             return;
         }
-        self.counters.settled_bytes += extent.bytes
+        self.counters.flushed_bytes += extent.bytes
             - partition
                 .segments()
                 .open()
@@ -518,7 +519,7 @@ impl Store {
     }
 
     /// Drops a job whose work is void, and closes its file.
-    fn give_up_job<M>(&mut self, place: usize, effects: &mut Effects<M>) {
+    fn abort_flush_job<M>(&mut self, place: usize, effects: &mut Effects<M>) {
         if let Some(Running { job, .. }) = self.settling.jobs[place].take() {
             if job.is_open() {
                 let file = FileId(FILES_FROM + u32::try_from(place).expect("jobs are few"));

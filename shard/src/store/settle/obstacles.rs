@@ -5,7 +5,7 @@ use ringmain_wal::names::partition_directory;
 use ringmain_wire::ids::PartitionId;
 
 use super::Running;
-use super::job::SettleJob;
+use super::job::SegmentFlushJob;
 use crate::effect::Effects;
 use crate::event::FileError;
 use crate::store::{Store, resident};
@@ -22,7 +22,7 @@ impl Store {
         let Some(Running { job, .. }) = &self.settling.jobs[index] else { return };
         let (id, path, is_there) = (job.partition(), job.path(), job.is_reading());
         self.settling.queue.push_front(id);
-        self.give_up_job(index, effects);
+        self.abort_flush_job(index, effects);
         let is_open = self.partition(id).is_some_and(|partition| partition.segments().open().is_some());
         let is_affected = is_open && !is_stale;
         if is_affected {
@@ -37,7 +37,7 @@ impl Store {
     }
 
     /// Reports what a finished job moved aside, and whether the partition lost its whole directory.
-    pub(super) fn tell_of_obstacles(&mut self, job: &SettleJob) {
+    pub(super) fn tell_of_obstacles(&mut self, job: &SegmentFlushJob) {
         let id = job.partition();
         if let Some(path) = job.put_aside() {
             let problem = format!("it was in the way of {}, and has this name since", job.path());

@@ -1,31 +1,31 @@
 //! Decides when flushing begins or speeds up, when producers are throttled to its rate, and when it may exceed the log's limit.
 
-use super::{SettleConfig, Settling};
+use super::{SegmentFlushConfig, Settling};
 use crate::store::Store;
 
 impl Settling {
     /// Returns whether the bytes appended since the current cycle began have reached half of the cycle threshold plus half of what the
-    /// cycle has flushed. This keeps each cycle no larger than the previous one or the threshold. `settled_bytes` is the store's counter. A
+    /// cycle has flushed. This keeps each cycle no larger than the previous one or the threshold. `flushed_bytes` is the store's counter. A
     /// cycle that is not flushing anything throttles no producer.
-    pub(in crate::store) fn falls_behind(&self, settled_bytes: u64, config: &SettleConfig) -> bool {
-        self.is_behind(settled_bytes, config.start_bytes)
+    pub(in crate::store) fn falls_behind(&self, flushed_bytes: u64, config: &SegmentFlushConfig) -> bool {
+        self.is_behind(flushed_bytes, config.start_bytes)
     }
 
     /// Like `falls_behind`, with half the threshold.
-    pub(super) fn begins_to_fall_behind(&self, settled_bytes: u64, config: &SettleConfig) -> bool {
-        self.is_behind(settled_bytes, config.start_bytes / 2)
+    pub(super) fn begins_to_fall_behind(&self, flushed_bytes: u64, config: &SegmentFlushConfig) -> bool {
+        self.is_behind(flushed_bytes, config.start_bytes / 2)
     }
 
-    fn is_behind(&self, settled_bytes: u64, start_bytes: usize) -> bool {
+    fn is_behind(&self, flushed_bytes: u64, start_bytes: usize) -> bool {
         let is_working = || self.jobs.iter().any(Option::is_some);
         self.window.as_ref().filter(|window| !window.is_partial && is_working()).is_some_and(|window| {
-            let settled = settled_bytes - window.settled_before;
+            let settled = flushed_bytes - window.settled_before;
             self.gathered_since as u64 >= (start_bytes as u64 + settled) / 2
         })
     }
 
     /// Returns whether a cycle can be deferred: nothing needs one yet, and the appended bytes exceed the threshold by less than `bytes`.
-    pub(in crate::store) fn can_wait(&self, config: &SettleConfig, bytes: u64) -> bool {
+    pub(in crate::store) fn can_wait(&self, config: &SegmentFlushConfig, bytes: u64) -> bool {
         let is_needed = self.inherits || self.refused_since || self.disk_full || self.carries_uncommitted;
         !is_needed && (self.gathered_since as u64) < config.start_bytes as u64 + bytes
     }
@@ -66,7 +66,7 @@ impl Store {
     pub(super) fn is_pressed(&self) -> bool {
         let log_bytes_max = self.config.commit.log_bytes_max;
         let is_late = self.settling.gathered_since >= self.config.settle.start_bytes
-            || self.settling.falls_behind(self.counters.settled_bytes, &self.config.settle);
+            || self.settling.falls_behind(self.counters.flushed_bytes, &self.config.settle);
         let log_is_short = self.settling.refused_since || self.commit.spare_bytes() < log_bytes_max / 4;
         is_late || log_is_short || self.is_memory_scarce()
     }

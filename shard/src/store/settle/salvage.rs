@@ -19,12 +19,12 @@ impl Store {
         let slot = *self.slots.get(&id).ok_or(Reason::UnknownTopicOrPartition)?;
         let partition = &mut resident(&mut self.residents, slot).partition;
         let state = partition.salvage();
-        let (settled_end, truncations) = (partition.settled_end(), partition.truncations());
-        let left: Vec<TailBatch> = partition.tail().from(settled_end).cloned().collect();
-        let sequence = self.commit.append_restart(id, settled_end, &state.encode()).map_err(code_of)?;
+        let (flushed_end, truncations) = (partition.flushed_end(), partition.truncations());
+        let left: Vec<TailBatch> = partition.tail().from(flushed_end).cloned().collect();
+        let sequence = self.commit.append_restart(id, flushed_end, &state.encode()).map_err(code_of)?;
         let place = self.log_place(sequence);
         resident(&mut self.residents, slot).partition.state_logging(place);
-        self.pending.push(sequence, slot, PendingKind::State { settled_end, truncations });
+        self.pending.push(sequence, slot, PendingKind::State { flushed_end, truncations });
         self.note_logged(sequence);
         // Let the log exceed its limit, so that any number of batches fits.
         self.settling.carries_uncommitted = true;

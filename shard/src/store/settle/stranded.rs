@@ -40,6 +40,6 @@ impl Stranded {
 }
 
 fn stranded_batches(partition: &Partition) -> impl Iterator<Item = &TailBatch> {
-    let uncommitted = partition.tail().from(partition.high_watermark().max(partition.settled_end()));
+    let uncommitted = partition.tail().from(partition.high_watermark().max(partition.flushed_end()));
     uncommitted.take_while(|batch| batch.arrived.is_none())
 }

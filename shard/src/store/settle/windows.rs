@@ -33,7 +33,7 @@ pub(super) struct Window {
 impl Store {
     /// Begins a cycle that flushes everything durable. States logged before the last cycle are logged again. If records were refused, all
     /// states are, so that the whole log before this cycle can be released.
-    pub(super) fn begin_window(&mut self) {
+    pub(super) fn begin_flush_cycle(&mut self) {
         let awaited = self.awaited_file();
         let last = awaited.map_or(self.commit.mark(), |first| first.previous().min(self.commit.mark()));
         let upto = self.log_place(last);
@@ -64,7 +64,7 @@ impl Store {
             upto,
             last_logged,
             carried_bytes: 0,
-            settled_before: self.counters.settled_bytes,
+            settled_before: self.counters.flushed_bytes,
             is_partial: false,
             awaits_file: awaited.is_some(),
         });
@@ -81,13 +81,13 @@ impl Store {
     }
 
     /// Begins a partial cycle for partitions whose records are due to be in a closed segment.
-    pub(super) fn begin_partial_window(&mut self) {
+    pub(super) fn begin_partial_flush_cycle(&mut self) {
         self.settling.queue = self.settling.aged.take().into();
         self.settling.window = Some(Window {
             upto: self.log_place(self.commit.mark()),
             last_logged: Sequence::ZERO,
             carried_bytes: 0,
-            settled_before: self.counters.settled_bytes,
+            settled_before: self.counters.flushed_bytes,
             is_partial: true,
             awaits_file: false,
         });
@@ -113,7 +113,7 @@ impl Store {
         }
     }
 
-    pub(super) fn is_window_over(&self) -> bool {
+    pub(super) fn is_flush_cycle_complete(&self) -> bool {
         let Settling { window: Some(window), queue, blocked, jobs, .. } = &self.settling else {
             return false;
         };
@@ -125,7 +125,7 @@ impl Store {
     }
 
     /// Ends the cycle once all of it is durable, and releases log files.
-    pub(super) fn end_window(&mut self) {
+    pub(super) fn end_flush_cycle(&mut self) {
         let Some(window) = self.settling.window.take() else { return };
         self.settling.has_ended = true;
         if window.is_partial {

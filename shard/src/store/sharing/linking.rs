@@ -209,7 +209,7 @@ impl Store {
         (here.has_directory, here.settled_at) = (true, Some(now.wall));
         here.partition.settled(extent);
         here.partition.close_segment();
-        self.counters.settled_bytes += extent.bytes;
+        self.counters.flushed_bytes += extent.bytes;
         self.counters.shared_bytes += extent.bytes;
     }
 

@@ -22,7 +22,7 @@ fn segment_files(node: &Node) -> usize {
 
 #[test]
 fn few_records_are_compacted_once_they_are_old_enough() {
-    let mut node = Node::new(settle_config(), 51);
+    let mut node = Node::new(flush_config(), 51);
     for _ in 0..3 {
         node.produce(id(), 10, 10).unwrap();
         node.rest(1);
@@ -46,7 +46,7 @@ fn few_records_are_compacted_once_they_are_old_enough() {
 
 #[test]
 fn starts_make_no_files_of_young_records_and_forget_no_age() {
-    let mut node = Node::new(settle_config(), 52);
+    let mut node = Node::new(flush_config(), 52);
     // Its records have the time of their arrival.
     let id = partition_id(KEYED as u8 - 1, 0);
     node.produce(id, 1, 10).unwrap();
@@ -65,7 +65,7 @@ fn starts_make_no_files_of_young_records_and_forget_no_age() {
 
 #[test]
 fn what_is_new_is_compacted_in_time_however_little_it_is() {
-    let mut node = Node::new(settle_config(), 53);
+    let mut node = Node::new(flush_config(), 53);
     fill_partition(&mut node, id(), 120);
     let compaction = CompactionLimits { lag_max_ms: 600_000, ..CompactionLimits::default() };
     let defaults = PartitionLimits::default();

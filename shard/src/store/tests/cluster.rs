@@ -23,7 +23,7 @@ use ringmain_wire::ids::{NodeId, PartitionIndex, ShardId, TimestampMs, TopicId};
 use ringmain_wire::peer::Peer;
 
 use super::disk::Disk;
-use super::node::{settle_config, store_config};
+use super::node::{flush_config, store_config};
 use super::replayed::{Served, replay};
 use crate::inspection::{Inspected, Unsound};
 use crate::partition::producers::Newcomers;
@@ -106,7 +106,7 @@ impl Cluster {
             let generation = Generation(1);
             cluster.members.push(Member {
                 copy,
-                store: Store::new(store_config(generation, &settle_config()), Vec::new()),
+                store: Store::new(store_config(generation, &flush_config()), Vec::new()),
                 disk: Disk::new(),
                 replicas: Replicas::new(NodeId(node as u32), seed ^ node as u64),
                 told: None,
@@ -349,7 +349,7 @@ impl Cluster {
     fn start(&mut self, node: usize, found: Vec<Partition>) {
         let member = &mut self.members[node];
         member.generation = Generation(member.generation.0 + 1);
-        member.store = Store::new(store_config(member.generation, &settle_config()), found);
+        member.store = Store::new(store_config(member.generation, &flush_config()), found);
         member.replicas =
             Replicas::new(NodeId(node as u32), u64::from(member.generation.0) << 8 | node as u64);
         member.compared = Offset::ZERO;

@@ -42,7 +42,7 @@ pub(super) fn fill_anew(node: &mut Node, id: PartitionId) {
 
 #[test]
 fn a_partition_is_compacted_down_to_its_keys_and_opens_so_again() {
-    let mut node = Node::new(settle_config(), 41);
+    let mut node = Node::new(flush_config(), 41);
     fill_partition(&mut node, id(), 300);
     node.rest(20);
     let counters = node.store.counters();
@@ -65,7 +65,7 @@ fn a_partition_is_compacted_down_to_its_keys_and_opens_so_again() {
 
 #[test]
 fn whenever_power_is_lost_the_old_segments_are_there_or_the_new_one() {
-    let mut node = Node::new(settle_config(), 42);
+    let mut node = Node::new(flush_config(), 42);
     node.holds_compactions = true;
     fill_partition(&mut node, id(), 120);
     node.rest(3);
@@ -82,7 +82,7 @@ fn whenever_power_is_lost_the_old_segments_are_there_or_the_new_one() {
 #[test]
 fn what_a_compaction_reads_is_removed_once_it_has_ended() {
     for removes_partition in [false, true] {
-        let mut node = Node::new(settle_config(), 43);
+        let mut node = Node::new(flush_config(), 43);
         node.holds_compactions = true;
         fill_partition(&mut node, id(), 200);
         node.rest(1);
@@ -108,7 +108,7 @@ fn what_a_compaction_reads_is_removed_once_it_has_ended() {
 
 #[test]
 fn a_full_disk_leaves_what_was_there_and_is_tried_again() {
-    let mut node = Node::new(settle_config(), 44);
+    let mut node = Node::new(flush_config(), 44);
     node.holds_compactions = true;
     fill_partition(&mut node, id(), 120);
     node.rest(1);
@@ -134,7 +134,7 @@ fn a_full_disk_leaves_what_was_there_and_is_tried_again() {
 
 #[test]
 fn a_topic_that_keeps_all_records_from_now_on_loses_none_to_the_compaction_under_way() {
-    let mut node = Node::new(settle_config(), 47);
+    let mut node = Node::new(flush_config(), 47);
     node.holds_compactions = true;
     fill_partition(&mut node, id(), 120);
     node.rest(1);
@@ -150,7 +150,7 @@ fn a_topic_that_keeps_all_records_from_now_on_loses_none_to_the_compaction_under
 
 #[test]
 fn a_damaged_copy_says_so_and_is_compacted_again_once_it_has_begun_anew() {
-    let mut node = Node::new(settle_config(), 48);
+    let mut node = Node::new(flush_config(), 48);
     node.refuses_inspections = true;
     node.holds_compactions = true;
     fill_partition(&mut node, id(), 120);
@@ -179,7 +179,7 @@ fn has_deletion(node: &mut Node) -> bool {
 #[test]
 fn a_deletion_stays_when_a_copy_begins_anew_while_it_is_being_forgotten() {
     for begins_anew in [false, true] {
-        let mut node = Node::new(settle_config(), 45);
+        let mut node = Node::new(flush_config(), 45);
         let compaction =
             CompactionLimits { dirty_parts: 0, delete_retention_ms: 1_000, ..CompactionLimits::default() };
         let defaults = PartitionLimits::default();

@@ -24,7 +24,7 @@ fn write_out(node: &mut Node) {
 
 /// A node whose log is ready.
 fn ready() -> Node {
-    let mut node = Node::new(settle_config(), 8);
+    let mut node = Node::new(flush_config(), 8);
     node.produce(partition_id(0, 0), 1, 10).unwrap();
     node.rest(1);
     node

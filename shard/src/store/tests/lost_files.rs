@@ -35,7 +35,7 @@ fn check_others(node: &mut Node, kept: PartitionId) {
 #[test]
 fn a_partition_whose_directory_vanishes_takes_no_more_and_all_others_go_on() {
     for is_restarted in [false, true] {
-        let mut node = Node::new(settle_config(), 41);
+        let mut node = Node::new(flush_config(), 41);
         let (lost, kept) = (partition_id(0, 0), partition_id(2, 0));
         for id in [lost, kept] {
             fill_partition(&mut node, id, 60);
@@ -57,7 +57,7 @@ fn a_partition_whose_directory_vanishes_takes_no_more_and_all_others_go_on() {
 
 #[test]
 fn a_partition_whose_directory_is_closed_to_the_broker_stops_nothing() {
-    let mut node = Node::new(settle_config(), 42);
+    let mut node = Node::new(flush_config(), 42);
     let (closed, kept) = (partition_id(0, 0), partition_id(2, 0));
     fill_partition(&mut node, kept, 10);
     let mut opened = 0;
@@ -95,7 +95,7 @@ fn what_cannot_be_removed_of_a_partition_is_told_and_left() {
 
 /// A partition is deleted, and the first removal that `fails` ends with `error`.
 fn check_left(seed: u64, error: FileError, fails: impl Fn(&FileOperation) -> bool) {
-    let mut node = Node::new(settle_config(), seed);
+    let mut node = Node::new(flush_config(), seed);
     let (deleted, kept) = (partition_id(0, 0), partition_id(2, 0));
     for id in [deleted, kept] {
         fill_partition(&mut node, id, 60);
@@ -120,7 +120,7 @@ fn check_left(seed: u64, error: FileError, fails: impl Fn(&FileOperation) -> boo
 
 #[test]
 fn a_segment_that_readers_miss_is_counted_until_it_is_not_wanted_any_more() {
-    let mut node = Node::new(settle_config(), 44);
+    let mut node = Node::new(flush_config(), 44);
     let id = partition_id(0, 0);
     fill_partition(&mut node, id, 200);
     node.rest(1);
@@ -142,7 +142,7 @@ fn a_segment_that_readers_miss_is_counted_until_it_is_not_wanted_any_more() {
 
 #[test]
 fn log_files_that_nobody_needs_may_vanish() {
-    let mut node = Node::new(settle_config(), 45);
+    let mut node = Node::new(flush_config(), 45);
     let mut vanished = 0;
     for _ in 0..20_000 {
         let is_given_up = |(token, operation): &(FileToken, FileOperation)| match operation {

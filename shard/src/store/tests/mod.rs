@@ -31,7 +31,7 @@ use super::*;
 use crate::effect::{FileOperation, FileToken};
 use crate::event::FileError;
 
-use node::{Node, settle_config, store_config};
+use node::{Node, flush_config, store_config};
 use replayed::SALT;
 
 #[derive(Clone, Copy, Debug)]
@@ -105,7 +105,7 @@ proptest! {
         operations in prop::collection::vec(operation(), 1..160),
         seed in any::<u64>(),
     ) {
-        let mut node = Node::new(settle_config(), seed);
+        let mut node = Node::new(flush_config(), seed);
         let mut incarnations = [0_u8; 5];
         for operation in operations {
             perform(&mut node, operation, &mut incarnations);
@@ -185,12 +185,12 @@ fn fill_partition(node: &mut Node, id: PartitionId, batches: usize) {
 
 #[test]
 fn windows_give_back_log_files_and_the_newest_records_stay_in_memory() {
-    let mut node = Node::new(settle_config(), 1);
+    let mut node = Node::new(flush_config(), 1);
     fill(&mut node, 400);
     node.rest(1);
     let counters = node.store.counters();
-    assert!(counters.settled_bytes > 600_000 && counters.log_files_recycled >= 10, "{counters:?}");
-    let press_bytes = settle_config().press_bytes;
+    assert!(counters.flushed_bytes > 600_000 && counters.log_files_recycled >= 10, "{counters:?}");
+    let press_bytes = flush_config().press_bytes;
     assert!((press_bytes / 3 * 2..press_bytes).contains(&node.store.tail_bytes()));
     assert!(node.store.log_bytes() < 200_000, "{}", node.store.log_bytes());
     let files = node.log_files();
@@ -206,7 +206,7 @@ fn windows_give_back_log_files_and_the_newest_records_stay_in_memory() {
 
 #[test]
 fn former_logs_go_when_a_header_says_that_what_took_their_place_is_durable() {
-    let mut node = Node::new(settle_config(), 11);
+    let mut node = Node::new(flush_config(), 11);
     fill(&mut node, 3);
     node.rest(1);
     node.crash(true);
@@ -233,7 +233,7 @@ fn former_logs_go_when_a_header_says_that_what_took_their_place_is_durable() {
 
 #[test]
 fn a_few_records_do_not_hold_the_memory_of_all_that_came_with_them() {
-    let mut node = Node::new(settle_config(), 1);
+    let mut node = Node::new(flush_config(), 1);
     let (brief, kept) = (partition_id(0, 0), partition_id(1, 0));
     for _ in 0..30 {
         fill_partition(&mut node, kept, 1);
@@ -243,16 +243,16 @@ fn a_few_records_do_not_hold_the_memory_of_all_that_came_with_them() {
         node.move_log_start(brief, end);
         node.rest(1);
     }
-    assert!(node.store.tail_bytes() < settle_config().press_bytes, "memory does not seem scarce");
+    assert!(node.store.tail_bytes() < flush_config().press_bytes, "memory does not seem scarce");
     let start = node.store.partition(kept).expect("it is there").tail().start();
     assert!(start > Some(Offset(30)), "{start:?} of 60 records");
 }
 
 #[test]
 fn a_log_of_three_files_goes_on_for_ever() {
-    let mut config = store_config(Generation(1), &settle_config());
+    let mut config = store_config(Generation(1), &flush_config());
     config.commit.log_bytes_max = 4 * config.commit.file_bytes - 4096;
-    let mut node = Node::new(settle_config(), 5);
+    let mut node = Node::new(flush_config(), 5);
     node.store = Store::new(config, Vec::new());
     for batch in 0..400 {
         let is_taken = (0..20).any(|_| {
@@ -269,7 +269,7 @@ fn a_log_of_three_files_goes_on_for_ever() {
 
 #[test]
 fn a_full_disk_holds_settling_up_and_loses_nothing() {
-    let mut node = Node::new(settle_config(), 2);
+    let mut node = Node::new(flush_config(), 2);
     fill(&mut node, 10);
     node.rest(1);
     node.disk.bytes_max = 0;
@@ -278,11 +278,11 @@ fn a_full_disk_holds_settling_up_and_loses_nothing() {
     }
     node.rest(5);
     assert_eq!(node.stopped, None);
-    let settled = node.store.counters().settled_bytes;
+    let settled = node.store.counters().flushed_bytes;
     node.check_crash();
     node.disk.bytes_max = usize::MAX;
     node.rest(5);
-    assert!(node.store.counters().settled_bytes > settled);
+    assert!(node.store.counters().flushed_bytes > settled);
     fill(&mut node, 50);
     node.rest(5);
     node.check_at_rest();
@@ -301,7 +301,7 @@ fn fill_disk(node: &mut Node, id: PartitionId) {
 
 #[test]
 fn a_full_disk_takes_changes_of_metadata_and_what_is_deleted_makes_room_again() {
-    let mut node = Node::new(settle_config(), 3);
+    let mut node = Node::new(flush_config(), 3);
     let ids = [partition_id(0, 0), partition_id(1, 0)];
     fill_partition(&mut node, ids[1], 1);
     node.disk.bytes_max = 180_000;
@@ -320,7 +320,7 @@ fn a_full_disk_takes_changes_of_metadata_and_what_is_deleted_makes_room_again() 
 
 #[test]
 fn changes_of_metadata_leave_room_in_the_log_of_a_full_disk() {
-    let mut node = Node::new(settle_config(), 4);
+    let mut node = Node::new(flush_config(), 4);
     fill(&mut node, 1);
     node.rest(1);
     node.disk.bytes_max = 0;
@@ -348,7 +348,7 @@ fn exhaust(node: &mut Node, is_wanted: &IsWanted) -> u64 {
         let mut under_way = node.disk.under_way().iter();
         if let Some(place) = under_way.position(|(token, operation)| is_wanted(*token, operation)) {
             node.fail(place, FileError::Exhausted);
-            return node.store.counters().settled_bytes;
+            return node.store.counters().flushed_bytes;
         }
         if node.produce(partition_id(0, 0), 2, 1_000).is_err() {
             node.step();
@@ -377,14 +377,14 @@ fn want_of_descriptors_is_waited_for_and_loses_nothing() {
         &|token, operation| token == StoreToken::Remove.encode() && is_synced(operation),
     ];
     for (place, is_wanted) in wanted.into_iter().enumerate() {
-        let mut node = Node::new(settle_config(), 21);
+        let mut node = Node::new(flush_config(), 21);
         let settled = exhaust(&mut node, is_wanted);
         assert_eq!(node.stopped, None, "{place}");
         node.check_crash();
         fill(&mut node, 100);
         node.rest(5);
         let counters = node.store.counters();
-        assert!(counters.settled_bytes > settled, "{place}: {counters:?}");
+        assert!(counters.flushed_bytes > settled, "{place}: {counters:?}");
         assert_eq!(node.log_files().first(), Some(&(counters.log_files_recycled as u32)), "{place}");
         node.check_at_rest();
     }
@@ -393,7 +393,7 @@ fn want_of_descriptors_is_waited_for_and_loses_nothing() {
 #[test]
 fn a_read_that_finds_no_descriptor_may_be_asked_again() {
     let id = partition_id(0, 0);
-    let mut node = Node::new(settle_config(), 23);
+    let mut node = Node::new(flush_config(), 23);
     fill(&mut node, 400);
     node.rest(1);
     node.crash(true);
@@ -411,7 +411,7 @@ fn a_read_that_finds_no_descriptor_may_be_asked_again() {
 
 #[test]
 fn a_log_start_among_carried_batches_is_settled_by_the_next_start() {
-    let mut node = Node::new(settle_config(), 10);
+    let mut node = Node::new(flush_config(), 10);
     let id = partition_id(1, 0);
     let starts_with = |node: &Node| node.store.partition(id).unwrap().tail().start();
     for _ in 0..10 {
@@ -441,7 +441,7 @@ fn a_log_start_among_carried_batches_is_settled_by_the_next_start() {
 
 /// Ends the first operation that `is_wanted` with EIO, while records are appended; gives why the store stopped.
 fn fail_first(is_wanted: impl Fn(&FileOperation) -> bool) -> String {
-    let mut node = Node::new(settle_config(), 3);
+    let mut node = Node::new(flush_config(), 3);
     loop {
         let place = node.disk.under_way().iter().position(|(_, operation)| is_wanted(operation));
         if let Some(place) = place {
@@ -471,7 +471,7 @@ fn a_failing_disk_stops_the_store_while_it_settles_and_removes_and_the_file_is_n
 
 #[test]
 fn what_a_person_put_into_a_directory_is_left_there_and_told_and_all_else_goes_on() {
-    let mut node = Node::new(settle_config(), 8);
+    let mut node = Node::new(flush_config(), 8);
     let (deleted, kept) = (partition_id(0, 0), partition_id(2, 0));
     for id in [deleted, kept] {
         fill_partition(&mut node, id, 60);
@@ -502,7 +502,7 @@ fn a_partition_goes_with_the_strays_that_were_put_aside() {
     let id = partition_id(0, 0);
     let mut partition = Partition::new(id, LeaderEpoch(0));
     partition.note_strays(vec![Offset(7).into()]);
-    let mut store = Store::new(store_config(Generation(1), &settle_config()), vec![partition]);
+    let mut store = Store::new(store_config(Generation(1), &flush_config()), vec![partition]);
     store.remove::<()>(id, &mut Vec::new());
     store.removal.handle_durable(Sequence(1));
     let mut removed = Vec::new();
@@ -524,7 +524,7 @@ fn a_partition_goes_with_the_strays_that_were_put_aside() {
 fn a_batch_that_names_another_leader_than_led_is_never_served() {
     const LEADER_EPOCH: usize = 12;
     let id = partition_id(0, 0);
-    let mut node = Node::new(settle_config(), 4);
+    let mut node = Node::new(flush_config(), 4);
     fill(&mut node, 400);
     node.rest(1);
     node.crash(true);
@@ -546,7 +546,7 @@ fn a_batch_that_names_another_leader_than_led_is_never_served() {
 #[test]
 fn a_read_whose_partition_is_cut_or_goes_meanwhile_is_told_that_it_has_moved() {
     let id = partition_id(0, 0);
-    let mut node = Node::new(settle_config(), 21);
+    let mut node = Node::new(flush_config(), 21);
     fill(&mut node, 60);
     node.rest(1);
     let end = node.store.partition(id).unwrap().end();

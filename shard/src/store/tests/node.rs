@@ -51,7 +51,7 @@ pub(super) struct Node {
     pub(super) now: Now,
     random: ChaCha8Rng,
     producer_next: i64,
-    settle: SettleConfig,
+    settle: SegmentFlushConfig,
 }
 
 /// How far producers' clocks are behind that of the store, in milliseconds.
@@ -77,8 +77,8 @@ fn limits_of(id: PartitionId) -> PartitionLimits {
 }
 
 /// Small enough for a few dozen batches to go through several windows and log files.
-pub(super) fn settle_config() -> SettleConfig {
-    SettleConfig {
+pub(super) fn flush_config() -> SegmentFlushConfig {
+    SegmentFlushConfig {
         start_bytes: 40 << 10,
         press_bytes: 144 << 10,
         small_tail_bytes: 3_000,
@@ -87,11 +87,11 @@ pub(super) fn settle_config() -> SettleConfig {
         run_batches_max: 4,
         jobs_max: 2,
         bytes_per_second: 256 << 20,
-        ..SettleConfig::within(0, 0)
+        ..SegmentFlushConfig::within(0, 0)
     }
 }
 
-pub(super) fn store_config(generation: Generation, settle: &SettleConfig) -> StoreConfig {
+pub(super) fn store_config(generation: Generation, settle: &SegmentFlushConfig) -> StoreConfig {
     let commit = GroupCommitConfig {
         group_bytes_max: 8 << 10,
         entry_bytes_max: 24 << 10,
@@ -119,7 +119,7 @@ pub(super) fn store_config(generation: Generation, settle: &SettleConfig) -> Sto
 }
 
 impl Node {
-    pub(super) fn new(settle: SettleConfig, seed: u64) -> Self {
+    pub(super) fn new(settle: SegmentFlushConfig, seed: u64) -> Self {
         let generation = Generation(1);
         Self {
             store: Store::new(store_config(generation, &settle), Vec::new()),

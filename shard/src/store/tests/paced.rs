@@ -10,7 +10,7 @@ const VALUE_BYTES: usize = 300 << 10;
 const FILE_BYTES: u64 = 4 << 20;
 
 fn node() -> Node {
-    let settle = SettleConfig { start_bytes: 4 << 20, ..SettleConfig::within(64 << 20, 1 << 30) };
+    let settle = SegmentFlushConfig { start_bytes: 4 << 20, ..SegmentFlushConfig::within(64 << 20, 1 << 30) };
     let small = store_config(Generation(1), &settle);
     let commit = GroupCommitConfig {
         entry_bytes_max: 1 << 20,

@@ -10,7 +10,7 @@ use crate::partition::producers::Newcomers;
 #[test]
 fn aborted_records_are_removed_before_their_list_gets_long() {
     const TRANSACTIONS: i64 = 3_000;
-    let (mut node, id) = (Node::new(settle_config(), 35), partition_id(0, 0));
+    let (mut node, id) = (Node::new(flush_config(), 35), partition_id(0, 0));
     node.store.create(id);
     node.store.set_limits(id, PartitionLimits::default());
     node.rest(1);

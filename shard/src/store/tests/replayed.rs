@@ -67,7 +67,7 @@ pub(super) fn batches(disk: &Disk, partition: &Partition) -> Vec<Bytes> {
         let within = batches.take_while(|(header, _)| header.base_offset < extent.end);
         found.extend(within.map(|(_, batch)| Bytes::copy_from_slice(batch)));
     }
-    found.extend(partition.tail().from(partition.settled_end()).map(|batch| batch.bytes.clone()));
+    found.extend(partition.tail().from(partition.flushed_end()).map(|batch| batch.bytes.clone()));
     found
 }
 

@@ -19,7 +19,7 @@ fn damaged_now(node: &Node) -> (usize, usize) {
 #[test]
 fn a_bit_that_rots_in_a_cold_segment_is_told_by_the_next_pass() {
     let id = partition_id(0, 0);
-    let mut node = Node::new(settle_config(), 9);
+    let mut node = Node::new(flush_config(), 9);
     fill(&mut node, 400);
     node.rest(1);
     node.crash(true);
@@ -63,7 +63,7 @@ fn a_bit_that_rots_in_a_cold_segment_is_told_by_the_next_pass() {
 #[test]
 fn other_copies_are_told_of_a_segment_that_the_scrub_misses() {
     let id = partition_id(0, 0);
-    let mut node = Node::new(settle_config(), 9);
+    let mut node = Node::new(flush_config(), 9);
     fill(&mut node, 400);
     node.rest(1);
     node.crash(true);
@@ -82,7 +82,7 @@ fn other_copies_are_told_of_a_segment_that_the_scrub_misses() {
 fn damage_is_over_when_the_partition_is_deleted_or_begins_anew() {
     let id = partition_id(0, 0);
     for is_deleted in [true, false] {
-        let mut node = Node::new(settle_config(), 9);
+        let mut node = Node::new(flush_config(), 9);
         fill(&mut node, 400);
         node.rest(1);
         node.crash(true);
@@ -108,7 +108,7 @@ fn damage_is_over_when_the_partition_is_deleted_or_begins_anew() {
 
 #[test]
 fn passes_are_counted_and_where_it_is_off_there_are_none() {
-    let mut node = Node::new(settle_config(), 9);
+    let mut node = Node::new(flush_config(), 9);
     fill(&mut node, 400);
     for scrubs in [true, false] {
         node.scrubs = scrubs;

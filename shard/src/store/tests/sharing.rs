@@ -13,7 +13,7 @@ const FILE_BYTES: usize = 32 << 10;
 /// With these a batch fills a group of one block, or nearly.
 const VALUE_BYTES: usize = 3_800;
 
-fn config(percent_min: u64, batch_bytes_min: usize) -> SettleConfig {
+fn config(percent_min: u64, batch_bytes_min: usize) -> SegmentFlushConfig {
     let look_every = Duration::from_millis(700);
     let sharing = SharingConfig {
         batch_bytes_min,
@@ -22,7 +22,7 @@ fn config(percent_min: u64, batch_bytes_min: usize) -> SettleConfig {
         states_bytes_max: 1 << 20,
         look_every,
     };
-    SettleConfig { sharing: Some(sharing), ..settle_config() }
+    SegmentFlushConfig { sharing: Some(sharing), ..flush_config() }
 }
 
 /// Of the eight blocks of a file, states take up to four.
@@ -86,7 +86,7 @@ fn large_batches_stay_in_their_log_files_and_are_read_there_after_a_loss_of_powe
     load(&mut node, &two(), 150);
     let counters = node.store.counters();
     assert!(counters.shared_bytes > counters.batch_bytes * 8 / 10, "{counters:?}");
-    assert!(counters.settled_bytes - counters.shared_bytes < 2 * FILE_BYTES as u64, "{counters:?}");
+    assert!(counters.flushed_bytes - counters.shared_bytes < 2 * FILE_BYTES as u64, "{counters:?}");
     assert_eq!(counters.log_files_allocated, 0, "there was time for zeroes");
     node.check_at_rest();
     node.crash(true);

@@ -25,7 +25,7 @@ fn is_removed(operation: &FileOperation) -> bool {
 
 #[test]
 fn room_to_remove_a_half_made_log_file_is_waited_for() {
-    let mut node = Node::new(settle_config(), 31);
+    let mut node = Node::new(flush_config(), 31);
     let is_prepared = |token| token == StoreToken::Prepare.encode();
     for _ in 0..2 {
         refuse_room(&mut node, |token, operation| is_prepared(token) && !is_removed(operation));
@@ -44,7 +44,7 @@ fn room_to_remove_a_half_made_log_file_is_waited_for() {
 
 #[test]
 fn room_to_remove_what_is_void_is_waited_for() {
-    let mut node = Node::new(settle_config(), 32);
+    let mut node = Node::new(flush_config(), 32);
     fill_partition(&mut node, partition_id(1, 0), 20);
     node.rest(1);
     node.remove(partition_id(1, 0));
@@ -61,7 +61,7 @@ fn room_to_remove_what_is_void_is_waited_for() {
 
 #[test]
 fn what_stands_behind_a_batch_without_room_is_not_refused_for_the_gap() {
-    let mut node = Node::new(settle_config(), 41);
+    let mut node = Node::new(flush_config(), 41);
     let id = partition_id(1, 0);
     node.store.create(id);
     let send = |node: &mut Node, sequence| {
@@ -89,7 +89,7 @@ fn what_stands_behind_a_batch_without_room_is_not_refused_for_the_gap() {
 
 #[test]
 fn a_disk_counts_as_full_no_longer_when_what_it_had_no_room_for_is_deleted() {
-    let mut node = Node::new(settle_config(), 40);
+    let mut node = Node::new(flush_config(), 40);
     refuse_room(&mut node, |token, operation| {
         token == StoreToken::Settle(0).encode() && matches!(operation, FileOperation::Write { .. })
     });
@@ -106,7 +106,7 @@ fn is_group(operation: &FileOperation) -> bool {
 
 #[test]
 fn room_to_write_over_a_log_file_is_waited_for() {
-    let mut node = Node::new(settle_config(), 36);
+    let mut node = Node::new(flush_config(), 36);
     fill(&mut node, 20);
     for _ in 0..3 {
         node.disk.put(RESERVE);
@@ -124,7 +124,7 @@ fn room_to_write_over_a_log_file_is_waited_for() {
 
 #[test]
 fn room_that_was_given_up_is_left_to_deletions_until_it_is_kept_again() {
-    let mut node = Node::new(settle_config(), 41);
+    let mut node = Node::new(flush_config(), 41);
     node.store.set_room_kept();
     fill(&mut node, 20);
     node.disk.put(RESERVE);
@@ -148,7 +148,7 @@ fn room_that_was_given_up_is_left_to_deletions_until_it_is_kept_again() {
 
 #[test]
 fn a_shard_takes_nothing_of_the_room_that_another_has_given_up() {
-    let mut node = Node::new(settle_config(), 42);
+    let mut node = Node::new(flush_config(), 42);
     fill(&mut node, 20);
     node.store.note_room_given_up(node.now.mono);
     assert!(!node.store.is_disk_full(), "nobody would say that there is room again");
@@ -163,7 +163,7 @@ fn a_shard_takes_nothing_of_the_room_that_another_has_given_up() {
 
 #[test]
 fn nobody_waits_for_long_for_room_to_write_over_a_log_file() {
-    let mut node = Node::new(settle_config(), 38);
+    let mut node = Node::new(flush_config(), 38);
     refuse_room(&mut node, |_, operation| is_group(operation));
     for second in 1..=6 {
         assert_eq!(node.produce(partition_id(0, 0), 2, 1_000), Err(Reason::DiskFull));
@@ -177,7 +177,7 @@ fn nobody_waits_for_long_for_room_to_write_over_a_log_file() {
 
 #[test]
 fn nobody_waits_for_long_who_came_before_a_start_knew_that_the_disk_is_full() {
-    let mut node = Node::new(settle_config(), 39);
+    let mut node = Node::new(flush_config(), 39);
     node.disk.bytes_max = 0;
     assert_eq!(node.produce(partition_id(0, 0), 2, 1_000), Ok(()));
     node.rest(3);
@@ -192,7 +192,7 @@ fn nobody_waits_for_long_who_came_before_a_start_knew_that_the_disk_is_full() {
 
 #[test]
 fn a_store_that_closes_without_room_for_a_group_leaves_it_to_the_next_start() {
-    let mut node = Node::new(settle_config(), 37);
+    let mut node = Node::new(flush_config(), 37);
     fill(&mut node, 20);
     refuse_room(&mut node, |_, operation| is_group(operation));
     node.store.close();
@@ -208,7 +208,7 @@ fn a_store_that_closes_without_room_for_a_group_leaves_it_to_the_next_start() {
 
 /// A store on a full disk whose log takes nothing more, with an entry that nobody waits for.
 fn wedged() -> Node {
-    let mut node = Node::new(settle_config(), 33);
+    let mut node = Node::new(flush_config(), 33);
     fill(&mut node, 3);
     node.rest(1);
     node.disk.bytes_max = 0;
@@ -247,7 +247,7 @@ fn a_store_that_closes_on_a_full_disk_gives_up_what_nobody_waits_for() {
 
 #[test]
 fn what_counts_once_written_is_synced_even_if_what_waits_is_given_up() {
-    let mut node = Node::new(settle_config(), 34);
+    let mut node = Node::new(flush_config(), 34);
     fill(&mut node, 1);
     node.rest(1);
     let relaxed = partition_id(2, 0);
@@ -276,7 +276,7 @@ fn what_counts_once_written_is_synced_even_if_what_waits_is_given_up() {
 
 #[test]
 fn states_of_many_producers_never_take_the_room_that_lets_the_log_go() {
-    let mut node = Node::new(settle_config(), 35);
+    let mut node = Node::new(flush_config(), 35);
     let mut refused = 0;
     for number in 0..6_000_u32 {
         let id = PartitionId::new(TopicId([7; 16]), PartitionIndex(number % 12 * 3));

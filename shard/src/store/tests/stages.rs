@@ -9,7 +9,7 @@ fn counted(latencies: &Latencies) -> (u64, Duration) {
 
 #[test]
 fn a_batch_waits_for_its_group_and_then_for_the_disk() {
-    let mut node = Node::new(settle_config(), 8);
+    let mut node = Node::new(flush_config(), 8);
     node.produce(partition_id(0, 0), 1, 10).unwrap();
     let stages = node.store.stages();
     assert_eq!(counted(&stages.queue).0, 0, "the log has no file yet");

@@ -5,7 +5,7 @@ use ringmain_wal::segment::Index;
 use ringmain_wire::batch::{BatchBuilder, BatchHeader, Codec, TimestampType, stamp_max_timestamp};
 use ringmain_wire::ids::{ProducerEpoch, ProducerId, ProducerSequence, TimestampMs};
 
-use super::node::{Node, PRODUCERS_BEHIND_MS, settle_config};
+use super::node::{Node, PRODUCERS_BEHIND_MS, flush_config};
 use super::{fill_partition, partition_id};
 use crate::store::*;
 
@@ -21,7 +21,7 @@ fn created() -> PartitionId {
 
 #[test]
 fn the_time_of_an_append_is_found_in_memory_in_segments_and_after_a_crash() {
-    let mut node = Node::new(settle_config(), 5);
+    let mut node = Node::new(flush_config(), 5);
     node.pass(1_000);
     let early = node.now().wall;
     fill_partition(&mut node, appended(), 60);
@@ -54,7 +54,7 @@ fn the_time_of_an_append_is_found_in_memory_in_segments_and_after_a_crash() {
 
 #[test]
 fn a_batch_sent_again_later_keeps_the_time_of_its_first_append() {
-    let mut node = Node::new(settle_config(), 6);
+    let mut node = Node::new(flush_config(), 6);
     let first_at = node.now().wall;
     node.produce(appended(), 2, 10).unwrap();
     node.rest(1);
@@ -72,7 +72,7 @@ fn a_batch_sent_again_later_keeps_the_time_of_its_first_append() {
 
 #[test]
 fn records_age_from_their_append_on() {
-    let mut node = Node::new(settle_config(), 7);
+    let mut node = Node::new(flush_config(), 7);
     for id in [created(), appended()] {
         node.produce(id, 2, 10).unwrap();
         let limits = PartitionLimits { retention_ms: Some(600_000), ..PartitionLimits::default() };
@@ -100,7 +100,7 @@ fn log_start_after(node: &mut Node, id: PartitionId, milliseconds: u64) -> Offse
 
 #[test]
 fn a_record_of_next_week_goes_like_those_that_came_with_it() {
-    let mut node = Node::new(settle_config(), 8);
+    let mut node = Node::new(flush_config(), 8);
     let mut builder = BatchBuilder::new(Codec::None);
     builder.append(TimestampMs(node.now().wall.get() + 604_800_000), None, Some(b"ahead"), &[]);
     let batch = builder.finish().unwrap();
@@ -116,7 +116,7 @@ fn a_record_of_next_week_goes_like_those_that_came_with_it() {
 #[test]
 fn what_a_clock_set_ahead_would_take_stays_for_an_hour_and_is_told() {
     const MONTH_MS: i64 = 30 * 24 * 3_600_000;
-    let mut node = Node::new(settle_config(), 9);
+    let mut node = Node::new(flush_config(), 9);
     node.produce(appended(), 2, 10).unwrap();
     assert_eq!(log_start_after(&mut node, appended(), 40_000), Offset(0));
     node.set_clock(MONTH_MS);
@@ -166,7 +166,7 @@ fn forget_times_of_records(node: &mut Node, id: PartitionId) {
 
 #[test]
 fn records_whose_headers_leave_their_time_open_are_found_and_stay_while_they_are_young() {
-    let mut node = Node::new(settle_config(), 10);
+    let mut node = Node::new(flush_config(), 10);
     node.holds_inspections = true;
     // An hour old, so that segments seem to be that.
     fill_partition(&mut node, created(), 30);

@@ -61,7 +61,7 @@ fn go_on(node: &mut Node) {
 
 #[test]
 fn what_waits_for_a_majority_takes_a_part_of_the_log_and_others_go_on() {
-    let mut node = Node::new(settle_config(), 41);
+    let mut node = Node::new(flush_config(), 41);
     lead(&mut node, WAITS);
     let one = fill_uncommitted(&mut node, WAITS);
     let other = PartitionId::new(WAITS.topic, PartitionIndex(1));
@@ -82,7 +82,7 @@ fn what_waits_for_a_majority_takes_a_part_of_the_log_and_others_go_on() {
 
 #[test]
 fn a_partition_whose_copies_answer_goes_on_beside_several_whose_copies_do_not() {
-    let mut node = Node::new(settle_config(), 44);
+    let mut node = Node::new(flush_config(), 44);
     let id = |index| PartitionId::new(WAITS.topic, PartitionIndex(index));
     for index in 0..6 {
         lead(&mut node, id(index));
@@ -105,7 +105,7 @@ fn a_partition_whose_copies_answer_goes_on_beside_several_whose_copies_do_not() 
 
 #[test]
 fn partitions_whose_copies_answer_go_on_beside_very_many_whose_copies_do_not() {
-    let mut node = Node::new(settle_config(), 45);
+    let mut node = Node::new(flush_config(), 45);
     let id = |index| PartitionId::new(WAITS.topic, PartitionIndex(index));
     (0..=40).for_each(|index| lead(&mut node, id(index)));
     let (header, batch) = batch_of(1_000);
@@ -137,8 +137,8 @@ fn start_with_uncommitted(batches: i64) -> Node {
         stamp(&mut bytes, Offset(number), LeaderEpoch(1));
         found.replayed(&header, LeaderEpoch(1), bytes.into(), 1_100, place(2 + number as u64));
     }
-    let mut node = Node::new(settle_config(), 42);
-    node.store = Store::new(store_config(Generation(2), &settle_config()), vec![found]);
+    let mut node = Node::new(flush_config(), 42);
+    node.store = Store::new(store_config(Generation(2), &flush_config()), vec![found]);
     node
 }
 
@@ -207,7 +207,7 @@ fn other_partitions_go_on_however_many_uncommitted_batches_a_start_finds() {
 
 #[test]
 fn a_log_that_is_being_closed_says_that_a_start_will_not_know_what_is_committed() {
-    let mut node = Node::new(settle_config(), 49);
+    let mut node = Node::new(flush_config(), 49);
     node.store.create_replica(WAITS);
     assert!(node.store.log_committed(WAITS));
     node.store.commit.close();
@@ -233,7 +233,7 @@ fn a_start_that_finds_about_as_much_as_its_log_holds_goes_on_once_that_is_commit
 
 #[test]
 fn a_copy_is_taken_where_producers_are_refused() {
-    let mut node = Node::new(settle_config(), 43);
+    let mut node = Node::new(flush_config(), 43);
     // Nothing is settled, so log and memory fill up.
     let is_logs = |(token, _): &(FileToken, FileOperation)| {
         matches!(StoreToken::decode(*token), StoreToken::Group(_) | StoreToken::Prepare | StoreToken::Tidy)
@@ -259,7 +259,7 @@ fn a_copy_is_taken_where_producers_are_refused() {
 
 #[test]
 fn a_copy_takes_a_batch_that_only_its_leader_has_the_memory_for() {
-    let mut node = Node::new(settle_config(), 48);
+    let mut node = Node::new(flush_config(), 48);
     node.store.config.gathered_bytes_max = 8 << 10;
     node.store.create_replica(WAITS);
     let (header, batch) = batch_of(20_000);
@@ -268,7 +268,7 @@ fn a_copy_takes_a_batch_that_only_its_leader_has_the_memory_for() {
 
 #[test]
 fn a_copy_without_room_finds_some_once_what_it_has_is_committed() {
-    let mut node = Node::new(settle_config(), 47);
+    let mut node = Node::new(flush_config(), 47);
     let (epoch, (_, batch)) = (LeaderEpoch(1), batch_of(1_000));
     node.store.create_replica(WAITS);
     node.store.begin_epoch(WAITS, epoch, Voters::default(), false).unwrap();
@@ -292,7 +292,7 @@ fn a_copy_without_room_finds_some_once_what_it_has_is_committed() {
 
 #[test]
 fn nobody_waits_for_long_for_a_majority_where_the_disk_has_no_room() {
-    let mut node = Node::new(settle_config(), 46);
+    let mut node = Node::new(flush_config(), 46);
     node.disk.bytes_max = 0;
     lead(&mut node, WAITS);
     let (header, batch) = batch_of(1_000);
@@ -312,7 +312,7 @@ fn nobody_waits_for_long_for_a_majority_where_the_disk_has_no_room() {
 
 #[test]
 fn a_batch_that_memory_never_takes_is_too_large() {
-    let mut node = Node::new(settle_config(), 44);
+    let mut node = Node::new(flush_config(), 44);
     let bytes_max = node.store.config.gathered_bytes_max;
     assert_eq!(node.produce(partition_id(0, 0), 1, bytes_max), Err(Reason::MessageTooLarge));
     assert_eq!(node.produce(partition_id(0, 0), 1, 1_000), Ok(()));

@@ -15,7 +15,7 @@ fn fill_if_possible(node: &mut Node, batches: usize) {
 #[test]
 fn a_removal_that_waits_for_an_inspection_holds_nothing_else_up() {
     let id = partition_id(0, 0);
-    let mut node = Node::new(settle_config(), 31);
+    let mut node = Node::new(flush_config(), 31);
     node.holds_inspections = true;
     fill(&mut node, 100);
     node.rest(1);
@@ -31,7 +31,7 @@ fn a_removal_that_waits_for_an_inspection_holds_nothing_else_up() {
     fill_if_possible(&mut node, 400);
     node.rest(1);
     let after = node.store.counters();
-    assert!(after.settled_bytes > before.settled_bytes + 600_000, "{after:?}");
+    assert!(after.flushed_bytes > before.flushed_bytes + 600_000, "{after:?}");
     assert!(after.log_files_recycled > before.log_files_recycled + 10, "{after:?}");
     node.holds_inspections = false;
     for _ in 0..10 {
@@ -45,7 +45,7 @@ fn a_removal_that_waits_for_an_inspection_holds_nothing_else_up() {
 #[test]
 fn a_removal_leaves_the_inspection_of_another_segment_alone() {
     let id = partition_id(0, 0);
-    let mut node = Node::new(settle_config(), 32);
+    let mut node = Node::new(flush_config(), 32);
     fill(&mut node, 60);
     node.rest(1);
     node.holds_inspections = true;
@@ -66,7 +66,7 @@ fn a_removal_leaves_the_inspection_of_another_segment_alone() {
 #[test]
 fn what_could_not_be_inspected_is_inspected_later() {
     let id = partition_id(0, 0);
-    let mut node = Node::new(settle_config(), 33);
+    let mut node = Node::new(flush_config(), 33);
     node.refuses_inspections = true;
     fill(&mut node, 200);
     node.rest(1);
@@ -89,7 +89,7 @@ fn what_could_not_be_inspected_is_inspected_later() {
 
 #[test]
 fn an_index_file_for_which_there_is_no_descriptor_is_written_later() {
-    let mut node = Node::new(settle_config(), 34);
+    let mut node = Node::new(flush_config(), 34);
     node.holds_inspections = true;
     fill(&mut node, 60);
     let is_index = |operation: &FileOperation| matches!(operation, FileOperation::Open { path, .. } if path.ends_with(".index"));

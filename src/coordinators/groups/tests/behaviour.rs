@@ -122,7 +122,7 @@ fn assignments_of_a_generation_that_is_over_are_not_given_to_the_next() {
 #[test]
 fn a_rebalance_waits_for_a_newcomer_that_has_its_id() {
     let mut world = World::quick();
-    let leader = world.settle_alone(consumer("a"));
+    let leader = world.flush_alone(consumer("a"));
     let ticket = world.ask(Request::Join(consumer("b")));
     let Err(GroupError::MemberIdRequired(id)) = world.joined(ticket) else { panic!("no id") };
     let again = world.ask(Request::Join(JoinGroup { member: leader.member.to_string(), ..consumer("a") }));
@@ -134,7 +134,7 @@ fn a_rebalance_waits_for_a_newcomer_that_has_its_id() {
 #[test]
 fn who_waits_is_told_when_the_node_stops_and_what_is_written_is_finished() {
     let mut world = World::quick();
-    let joined = world.settle_alone(consumer("a"));
+    let joined = world.flush_alone(consumer("a"));
     world.is_slow = true;
     let committed = world.ask(super::world::commit(caller(&joined), 0, 7));
     let waits = world.join(consumer("b"));
@@ -149,7 +149,7 @@ fn who_waits_is_told_when_the_node_stops_and_what_is_written_is_finished() {
 #[test]
 fn request_with_another_generation_is_refused_and_commits_nothing() {
     let mut world = World::quick();
-    let joined = world.settle_alone(consumer("a"));
+    let joined = world.flush_alone(consumer("a"));
     assert_eq!(world.commit(caller(&joined), 0, 7), Ok(()));
     let stale = Caller { generation: joined.generation - 1, ..caller(&joined) };
     assert_eq!(world.commit(stale.clone(), 0, 3), Err(GroupError::StaleGeneration));
@@ -163,7 +163,7 @@ fn request_with_another_generation_is_refused_and_commits_nothing() {
 #[test]
 fn a_silent_member_goes_after_its_session_and_the_group_is_empty() {
     let mut world = World::quick();
-    let joined = world.settle_alone(consumer("a"));
+    let joined = world.flush_alone(consumer("a"));
     world.wait(44 * SECOND);
     assert_eq!(heartbeat(&mut world, caller(&joined)), Ok(()));
     world.wait(44 * SECOND);
@@ -178,7 +178,7 @@ fn a_silent_member_goes_after_its_session_and_the_group_is_empty() {
 fn a_member_that_does_not_join_again_is_left_behind_and_another_leads() {
     let mut world = World::quick();
     let slow = JoinGroup { rebalance_timeout: 20 * SECOND, ..consumer("slow") };
-    let leader = world.settle_alone(slow.clone());
+    let leader = world.flush_alone(slow.clone());
     let other = world.join(JoinGroup { rebalance_timeout: 20 * SECOND, ..consumer("other") });
     for _ in 0..19 {
         world.wait(SECOND);
@@ -208,7 +208,7 @@ fn members_that_never_ask_for_their_assignment_are_removed() {
 #[test]
 fn a_static_member_comes_back_to_what_it_had_and_its_former_self_is_fenced() {
     let mut world = World::quick();
-    let joined = world.settle_alone(static_consumer("one"));
+    let joined = world.flush_alone(static_consumer("one"));
     world.wait(30 * SECOND);
     world.is_slow = true;
     let ticket = world.ask(Request::Join(static_consumer("one")));
@@ -235,7 +235,7 @@ fn a_static_member_comes_back_to_what_it_had_and_its_former_self_is_fenced() {
 #[test]
 fn a_static_member_that_comes_back_for_other_topics_has_them_assigned() {
     let mut world = World::quick();
-    world.settle_alone(static_consumer("one"));
+    world.flush_alone(static_consumer("one"));
     let protocols = vec![Protocol { name: "range".into(), metadata: subscription(&["payments"]) }];
     let ticket = world.ask(Request::Join(JoinGroup { protocols, ..static_consumer("one") }));
     let joined = world.joined(ticket).unwrap();
@@ -245,7 +245,7 @@ fn a_static_member_that_comes_back_for_other_topics_has_them_assigned() {
 #[test]
 fn members_leave_together_and_operators_name_them_by_instance() {
     let mut world = World::quick();
-    world.settle_alone(static_consumer("one"));
+    world.flush_alone(static_consumer("one"));
     let leaving = |member: &str, instance: Option<&str>| Leaving {
         member: member.into(),
         instance: instance.map(str::to_owned),
@@ -265,7 +265,7 @@ fn members_leave_together_and_operators_name_them_by_instance() {
 #[test]
 fn a_newcomer_that_never_joins_disturbs_nobody_and_leaves_nothing() {
     let mut world = World::quick();
-    let joined = world.settle_alone(consumer("a"));
+    let joined = world.flush_alone(consumer("a"));
     world.ask(Request::Join(consumer("newcomer")));
     for _ in 0..50 {
         world.wait(SECOND);
@@ -322,7 +322,7 @@ fn what_is_out_of_bounds_is_refused_with_its_reason() {
     assert_eq!(refusal(JoinGroup { protocols: large, ..consumer("a") }), GroupError::Full);
     assert_eq!(world.coordinator.held_bytes(), 0);
 
-    let first = world.settle_alone(consumer("a"));
+    let first = world.flush_alone(consumer("a"));
     let ticket = world.join(consumer("b"));
     assert_eq!(world.joined(ticket), Err(GroupError::Full));
     assert_eq!(heartbeat(&mut world, caller(&first)), Ok(()));
@@ -334,7 +334,7 @@ fn what_is_out_of_bounds_is_refused_with_its_reason() {
 #[test]
 fn rebalances_are_remembered_with_who_began_them_and_why() {
     let mut world = World::quick();
-    let joined = world.settle_alone(consumer("a"));
+    let joined = world.flush_alone(consumer("a"));
     let reason = Some("need to revoke partitions".to_owned());
     world.join(JoinGroup { member: joined.member.to_string(), reason: reason.clone(), ..consumer("a") });
     let rebalances = describe(&mut world).rebalances;

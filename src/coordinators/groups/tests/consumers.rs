@@ -156,7 +156,7 @@ fn a_static_member_that_is_back_in_time_disturbs_nobody() {
 #[test]
 fn both_protocols_take_a_group_over_once_nobody_is_in_it() {
     let mut world = world(&[(TOPIC, 2)]);
-    let classic = world.settle_alone(consumer("old"));
+    let classic = world.flush_alone(consumer("old"));
     assert_eq!(world.beat(join("a")), Err(GroupError::OtherProtocol), "its leader assigns no partitions");
     world.wait(SESSION);
     let (epoch, has) = world.told(join("a"));
@@ -164,7 +164,7 @@ fn both_protocols_take_a_group_over_once_nobody_is_in_it() {
     world.restart();
     assert_eq!(world.told(beat("a", epoch)), (epoch, None));
     world.told(beat("a", -1));
-    let again = world.settle_alone(consumer("old"));
+    let again = world.flush_alone(consumer("old"));
     assert!(again.generation > epoch);
     world.restart();
     let listed: Vec<_> = world.coordinator.list("", None).collect();
@@ -174,7 +174,7 @@ fn both_protocols_take_a_group_over_once_nobody_is_in_it() {
 #[test]
 fn who_cannot_join_leaves_a_group_to_the_other_protocol() {
     let mut world = world(&[(TOPIC, 2)]);
-    world.settle_alone(consumer("old"));
+    world.flush_alone(consumer("old"));
     world.wait(SESSION);
     let wrong = ConsumerHeartbeat { pattern: Some("(".into()), ..join("a") };
     assert_eq!(world.beat(wrong), Err(GroupError::InvalidPattern));
@@ -188,7 +188,7 @@ fn static_members_that_have_stopped_can_start_with_the_other_protocol() {
     let one = |beat: ConsumerHeartbeat| ConsumerHeartbeat { instance: Some("1".into()), ..beat };
     world.told(one(join("a")));
     world.told(one(beat("a", -2)));
-    let joined = world.settle_alone(static_consumer("1"));
+    let joined = world.flush_alone(static_consumer("1"));
     world.restart();
     assert_eq!(world.commit(caller(&joined), 0, 5), Ok(()));
 }

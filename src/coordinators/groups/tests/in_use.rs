@@ -55,7 +55,7 @@ fn an_offset_is_kept_that_does_not_say_of_which_topic_it_is() {
 #[test]
 fn a_group_whose_members_are_gone_expires_although_monitoring_asks_for_its_offsets() {
     let mut world = World::quick();
-    let joined = world.settle_alone(consumer("a"));
+    let joined = world.flush_alone(consumer("a"));
     world.commit(caller(&joined), 0, 7).unwrap();
     for _ in 0..8 {
         world.wait(DAY);
@@ -93,7 +93,7 @@ fn what_is_committed_while_somebody_asks_is_not_taken_back() {
 #[test]
 fn an_offset_that_was_committed_without_members_outlives_the_members_that_there_were() {
     let mut world = World::quick();
-    let joined = world.settle_alone(consumer("a"));
+    let joined = world.flush_alone(consumer("a"));
     for partition in [0, 1] {
         world.commit(caller(&joined), partition, 7).unwrap();
     }

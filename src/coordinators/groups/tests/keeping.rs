@@ -111,7 +111,7 @@ fn each_offset_of_a_commit_has_a_result_and_all_of_it_comes_back() {
 fn a_group_without_members_is_deleted_with_its_offsets_even_those_on_their_way() {
     let mut world = World::quick();
     assert_eq!(delete(&mut world), Answer::Delete(Err(GroupError::UnknownGroup)));
-    let joined = world.settle_alone(consumer("a"));
+    let joined = world.flush_alone(consumer("a"));
     world.commit(caller(&joined), 0, 7).unwrap();
     assert_eq!(delete(&mut world), Answer::Delete(Err(GroupError::NotEmpty)));
     world.wait(Duration::from_secs(45));
@@ -129,7 +129,7 @@ fn a_group_without_members_is_deleted_with_its_offsets_even_those_on_their_way()
 #[test]
 fn offsets_of_topics_that_are_read_are_not_deleted() {
     let mut world = World::quick();
-    let joined = world.settle_alone(consumer("a"));
+    let joined = world.flush_alone(consumer("a"));
     world.commit(caller(&joined), 0, 7).unwrap();
     let partitions = vec![(TOPIC.to_owned(), PartitionIndex(0)), ("other".to_owned(), PartitionIndex(0))];
     let request = Request::DeleteOffsets(DeleteOffsets { group: GROUP.into(), partitions });
@@ -164,7 +164,7 @@ fn a_group_of_which_all_offsets_were_deleted_is_there_to_be_deleted_and_goes_by_
 #[test]
 fn offsets_are_forgotten_a_week_after_the_last_member_and_the_group_with_them() {
     let mut world = World::quick();
-    let joined = world.settle_alone(consumer("a"));
+    let joined = world.flush_alone(consumer("a"));
     world.commit(caller(&joined), 0, 7).unwrap();
     world.wait(6 * DAY);
     // The member was gone after 45 s.
@@ -191,7 +191,7 @@ fn a_clock_that_was_set_ahead_takes_no_offsets_until_it_is_believed() {
 fn a_reader_keeps_its_offsets_however_old_and_loses_those_of_topics_that_it_left() {
     let mut world = World::quick();
     let joined =
-        world.settle_alone(JoinGroup { session_timeout: Duration::from_secs(1_800), ..consumer("a") });
+        world.flush_alone(JoinGroup { session_timeout: Duration::from_secs(1_800), ..consumer("a") });
     world.commit(caller(&joined), 0, 7).unwrap();
     let other = CommitOffset { topic: "left".into(), offset: Offset(1), ..CommitOffset::default() };
     let request = CommitOffsets { from: caller(&joined), offsets: vec![other], retention: None };
@@ -339,7 +339,7 @@ fn another_topic_of_the_same_name_begins_anew_even_if_the_log_was_full() {
 #[test]
 fn who_asks_for_offsets_is_told_what_has_become_of_topics_however_busy_their_coordinator_is() {
     let mut world = World::quick();
-    let joined = world.settle_alone(consumer("a"));
+    let joined = world.flush_alone(consumer("a"));
     world.commit(caller(&joined), 0, 7).unwrap();
     // Groups have no time for anything but requests.
     world.steps = 0;
@@ -383,7 +383,7 @@ fn who_hears_late_that_a_topic_was_deleted_keeps_the_offsets_of_the_next_one() {
 #[test]
 fn a_new_partition_is_read_from_its_first_record_by_who_reads_the_topic() {
     let mut world = World::quick();
-    world.settle_alone(consumer("a"));
+    world.flush_alone(consumer("a"));
     let elsewhere = vec![Protocol { name: "range".into(), metadata: subscription(&["payments"]) }];
     let another = JoinGroup { group: "elsewhere".into(), protocols: elsewhere, ..consumer("b") };
     world.join(another);
@@ -413,7 +413,7 @@ fn a_new_partition_is_read_from_its_first_record_by_who_reads_the_topic() {
 #[test]
 fn a_group_whose_consumers_are_away_comes_back_to_new_partitions_and_a_tools_offsets_stay_alone() {
     let mut world = World::quick();
-    let joined = world.settle_alone(consumer("a"));
+    let joined = world.flush_alone(consumer("a"));
     world.commit(caller(&joined), 0, 7).unwrap();
     world.wait(Duration::from_secs(45));
     let tool = crate::groups::Caller { group: "tool".into(), ..nobody() };
@@ -435,7 +435,7 @@ fn a_group_whose_consumers_are_away_comes_back_to_new_partitions_and_a_tools_off
 #[test]
 fn a_commit_to_a_new_partition_is_not_taken_back_when_the_coordinator_hears_of_it() {
     let mut world = World::quick();
-    let joined = world.settle_alone(consumer("a"));
+    let joined = world.flush_alone(consumer("a"));
     world.is_slow = true;
     world.ask(commit(caller(&joined), 2, 5));
     world
@@ -456,7 +456,7 @@ fn names_and_what_is_remembered_of_rebalances_count_as_memory() {
     let ticket = world.ask(Request::Join(JoinGroup { group: "m".repeat(30_000), ..consumer("a") }));
     assert_eq!(world.joined(ticket), Err(GroupError::Full));
 
-    let joined = world.settle_alone(consumer("a"));
+    let joined = world.flush_alone(consumer("a"));
     let again = JoinGroup { member: joined.member.to_string(), ..consumer("a") };
     let held = world.coordinator.held_bytes();
     for _ in 0..20 {

@@ -280,7 +280,7 @@ impl World {
     }
 
     /// One member, alone in a stable group.
-    pub(super) fn settle_alone(&mut self, join: JoinGroup) -> Joined {
+    pub(super) fn flush_alone(&mut self, join: JoinGroup) -> Joined {
         let ticket = self.join(join);
         let joined = self.joined(ticket).unwrap();
         let ticket = self.sync(&joined, &[(&joined.member, b"all")]);

@@ -92,7 +92,7 @@ impl Verifier<'_> {
             covered = covered.max(extent.end);
             self.check_segment(partition, extent, reader)?;
         }
-        self.check_covered(partition, covered, partition.settled_end())
+        self.check_covered(partition, covered, partition.flushed_end())
     }
 
     /// Checks that no records are missing between the end of a segment and the start of what follows.

@@ -202,7 +202,7 @@ fn sample_of(shards: u16) -> Memory {
         shared: None,
     };
     let state = PartitionState {
-        settled_end: Offset(5),
+        flushed_end: Offset(5),
         end: Offset(5),
         segments: vec![extent],
         epochs: vec![(EPOCH, Offset(0))],
@@ -552,8 +552,8 @@ fn records_between_segments_are_missed() {
         shared: None,
     };
     let mut partition = Partition::new(partition(0), EPOCH);
-    partition.settled_by_replay(extent(2, 4));
-    partition.settled_by_replay(extent(6, 8));
+    partition.flushed_by_replay(extent(2, 4));
+    partition.flushed_by_replay(extent(6, 8));
     let mut directory = Memory::default();
     let mut missing = Vec::new();
     let mut tell = |finding: Finding| {

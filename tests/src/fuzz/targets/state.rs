@@ -43,7 +43,7 @@ pub(in crate::fuzz) fn seeds() -> Vec<Vec<u8>> {
     };
     let full = PartitionState {
         log_start: Offset(20),
-        settled_end: Offset(500),
+        flushed_end: Offset(500),
         end: Offset(600),
         segments: vec![segment(0, 300), segment(300, 500)],
         epochs: vec![(LeaderEpoch(1), Offset(0)), (LeaderEpoch(4), Offset(250))],
@@ -55,7 +55,7 @@ pub(in crate::fuzz) fn seeds() -> Vec<Vec<u8>> {
     };
     let empty = PartitionState {
         log_start: Offset::ZERO,
-        settled_end: Offset::ZERO,
+        flushed_end: Offset::ZERO,
         end: Offset::ZERO,
         segments: Vec::new(),
         epochs: Vec::new(),

@@ -264,7 +264,7 @@ fn cut_off(copy: &Partition, before: Marks) -> i64 {
 #[cfg(test)]
 mod tests {
     use ringmain_shard::effect::Effects;
-    use ringmain_shard::store::settle::SettleConfig;
+    use ringmain_shard::store::settle::SegmentFlushConfig;
     use ringmain_shard::store::{StoreConfig, UpkeepConfig};
     use ringmain_wal::commit::GroupCommitConfig;
     use ringmain_wal::group::{Generation, LogId, LogSalt};
@@ -282,7 +282,7 @@ mod tests {
             leader_epoch: LeaderEpoch(1),
             tail_bytes_max: MEMORY_BYTES,
             gathered_bytes_max: MEMORY_BYTES / 4,
-            settle: SettleConfig::within(MEMORY_BYTES, commit.log_bytes_max),
+            settle: SegmentFlushConfig::within(MEMORY_BYTES, commit.log_bytes_max),
             upkeep: UpkeepConfig::default(),
             commit,
         };

@@ -4,7 +4,7 @@
 //! partition has a leader again.
 
 use ringmain_client::core::Request;
-use ringmain_shard::store::settle::SettleConfig;
+use ringmain_shard::store::settle::SegmentFlushConfig;
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::messages::CreateTopicRequest;
 
@@ -45,7 +45,7 @@ impl World {
         (plan.shards, plan.shards_vary, plan.topics_pass) = ([1; NODES], false, false);
         (plan.delay_max, plan.disk_latency_max) = (500 * MICROSECOND, 300 * MICROSECOND);
         (plan.log_bytes_max, plan.settle) =
-            (LARGE_LOG_BYTES, SettleConfig::within(MEMORY_BYTES, LARGE_LOG_BYTES));
+            (LARGE_LOG_BYTES, SegmentFlushConfig::within(MEMORY_BYTES, LARGE_LOG_BYTES));
         // The other clients write too little to start a flush.
         plan.wish_gap_max = 200 * MILLISECOND;
         if self.clients.len() == OPERATOR {
@@ -82,7 +82,7 @@ impl World {
         let replicas: Vec<usize> =
             judge::copies_of(&self.nodes, self.pair().1).map(|(node, _)| node).collect();
         let first = self.random.below(2) as usize;
-        self.plan.settle = SettleConfig::within(MEMORY_BYTES, SMALL_LOG_BYTES);
+        self.plan.settle = SegmentFlushConfig::within(MEMORY_BYTES, SMALL_LOG_BYTES);
         self.strike(Fault::FullLog, replicas[first], replicas[1 - first], 3_600 * SECOND);
         self.load(0);
     }

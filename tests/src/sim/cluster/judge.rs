@@ -76,7 +76,7 @@ fn describe(node: usize, copy: &Partition) -> String {
         node + 1,
         copy.log_start(),
         copy.end(),
-        copy.settled_end()
+        copy.flushed_end()
     )
 }
 
@@ -107,7 +107,7 @@ pub(super) fn copies_of(nodes: &[Node], id: PartitionId) -> impl Iterator<Item =
 pub(super) fn records_copied(nodes: &[Node]) -> u64 {
     let ids = partitions(nodes).unwrap_or_default();
     let copies = ids.into_iter().flat_map(|id| copies_of(nodes, id));
-    copies.map(|(_, copy)| (copy.high_watermark().get() + copy.settled_end().get()).cast_unsigned()).sum()
+    copies.map(|(_, copy)| (copy.high_watermark().get() + copy.flushed_end().get()).cast_unsigned()).sum()
 }
 
 /// What keeps the copies of all topics from being equal, if anything; each partition has at least so many, or its replication factor.

@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use ringmain_shard::store::UpkeepConfig;
-use ringmain_shard::store::settle::SettleConfig;
+use ringmain_shard::store::settle::SegmentFlushConfig;
 use ringmain_wire::ids::NodeId;
 
 use super::NODES;
@@ -176,7 +176,7 @@ pub(super) struct Plan {
     pub(super) log_bytes_max: u64,
     /// Of a log file. No more than that may wait for a majority.
     pub(super) file_bytes: u64,
-    pub(super) settle: SettleConfig,
+    pub(super) settle: SegmentFlushConfig,
     pub(super) retention_bytes: Option<u64>,
     /// `min.insync.replicas` of the topic at first.
     pub(super) in_sync_min: u64,

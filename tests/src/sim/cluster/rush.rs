@@ -6,7 +6,7 @@ use core::ops::Range;
 use core::time::Duration;
 
 use ringmain_shard::host::Host;
-use ringmain_shard::store::settle::SettleConfig;
+use ringmain_shard::store::settle::SegmentFlushConfig;
 
 use super::clients::{Client, TOPIC};
 use super::plan::{Fault, MEMORY_BYTES};
@@ -42,7 +42,7 @@ impl Rush {
         // Each shard leads some, and producers come to shards that do not own theirs.
         (plan.partitions, plan.shards, plan.shards_vary) = (12, [2, 3, 1], false);
         (plan.delay_max, plan.disk_latency_max) = (500 * MICROSECOND, 12 * MILLISECOND);
-        (plan.log_bytes_max, plan.settle) = (256 << 20, SettleConfig::within(MEMORY_BYTES, 256 << 20));
+        (plan.log_bytes_max, plan.settle) = (256 << 20, SegmentFlushConfig::within(MEMORY_BYTES, 256 << 20));
         (plan.value_bytes_max, plan.wish_gap_max) = (8, 10 * MILLISECOND);
         (plan.topics_pass, plan.encrypts, plan.throttling) =
             (false, false, strict.map(|node| ringmain_wire::ids::NodeId(node as u32 + 1)));
