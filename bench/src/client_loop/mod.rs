@@ -24,7 +24,7 @@ use crate::events;
 use crate::ledger::{Ledger, Reader};
 use crate::stamp::Stamp;
 use crate::target::{Leaders, Link, Producer};
-use crate::traffic::{Load, Pace, Schedule, Traffic};
+use crate::traffic::{Load, Schedule, ThrottleRate, Traffic};
 pub(crate) use connection::{Begins, ConsumerLink};
 use connection::{Connection, Role, take_responded};
 pub use error::LoopError;
@@ -180,10 +180,10 @@ impl<'a> Client<'a> {
             epoll::add(&poller, &connection.pipe, data, epoll::EventFlags::IN)?;
         }
         let schedule = match load.pace {
-            Pace::OpenLoop { records_per_second, arrivals, seed } => {
+            ThrottleRate::OpenLoop { records_per_second, arrivals, seed } => {
                 Some(Schedule::new(records_per_second, arrivals, seed))
             }
-            Pace::ClosedLoop => None,
+            ThrottleRate::ClosedLoop => None,
         };
         let measured_from = nanoseconds(load.warm_up);
         let ends = measured_from + nanoseconds(load.measured);

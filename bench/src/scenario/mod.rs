@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::target::Acks;
 pub use crate::traffic::Arrivals;
-use crate::traffic::{Load, Pace};
+use crate::traffic::{Load, ThrottleRate};
 pub use error::ScenarioError;
 pub use keys::Keys;
 pub(crate) use keys::{KeyChooser, KeyRoom};
@@ -231,9 +231,9 @@ impl Scenario {
         let request_bytes = self.record_bytes.mean() * f64::from(self.batch_records);
         let pace = match self.rate {
             Some(records_per_second) => {
-                Pace::OpenLoop { records_per_second, arrivals: self.arrivals, seed: self.seed }
+                ThrottleRate::OpenLoop { records_per_second, arrivals: self.arrivals, seed: self.seed }
             }
-            None => Pace::ClosedLoop,
+            None => ThrottleRate::ClosedLoop,
         };
         let outstanding = match (self.rate, self.saturate) {
             (Some(_), _) => self.in_flight.unwrap_or(IN_FLIGHT_MAX),

@@ -84,5 +84,8 @@ fn a_producer_without_a_schedule_is_held_back_by_requests_or_by_bytes() {
     let open = Scenario { rate: Some(1.0), ..Scenario::default() };
     assert_eq!((open.mode(), open.load().unanswered_per_producer), ("open loop", IN_FLIGHT_MAX));
     let seeded = Scenario { seed: 7, ..open };
-    assert!(matches!(seeded.load().pace, Pace::OpenLoop { seed: 7, .. }), "random arrivals are repeatable");
+    assert!(
+        matches!(seeded.load().pace, ThrottleRate::OpenLoop { seed: 7, .. }),
+        "random arrivals are repeatable"
+    );
 }

@@ -6,7 +6,7 @@ use super::Arrivals;
 
 /// Determines when records are sent.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Pace {
+pub(crate) enum ThrottleRate {
     /// On a schedule, spread over the producers; latency counts from when a record was due.
     OpenLoop {
         /// The total rate of all producers.
@@ -25,7 +25,7 @@ pub(crate) enum Pace {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Load {
     /// When records are sent.
-    pub(crate) pace: Pace,
+    pub(crate) pace: ThrottleRate,
     /// Maximum outstanding requests per producer.
     pub(crate) unanswered_per_producer: u32,
     /// Records per request: the maximum in an open loop, the exact number in a closed loop.

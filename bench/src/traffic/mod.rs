@@ -14,7 +14,7 @@ use ringmain_wire::ids::TimestampMs;
 use crate::clock::nanoseconds;
 use crate::scenario::Scenario;
 use crate::target::{Partition, Records};
-pub(crate) use load::{Load, Pace};
+pub(crate) use load::{Load, ThrottleRate};
 pub use schedule::Arrivals;
 pub(crate) use schedule::Schedule;
 use writer::Writer;
@@ -141,7 +141,7 @@ impl Traffic {
             drawn: 0,
             gathered: 0,
             lingering: VecDeque::new(),
-            closed: load.pace == Pace::ClosedLoop,
+            closed: load.pace == ThrottleRate::ClosedLoop,
             outstanding_requests_max: load.unanswered_per_producer,
             batch_records: load.batch_records as usize,
             linger: nanoseconds(load.linger),

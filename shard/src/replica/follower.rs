@@ -11,7 +11,7 @@ use crate::partition::Partition;
 use crate::time::Mono;
 
 use super::entries::entries_behind;
-use super::in_sync::Pace;
+use super::in_sync::ThrottleRate;
 use super::leadership_check::Calls;
 use super::message::{Append, Body, Entry, Restart};
 use super::position::Position;
@@ -50,7 +50,7 @@ pub(super) struct Follower {
     pub(super) tried_again: Option<Position>,
     pub(super) told_high_watermark: Offset,
     pub(super) told_log_start: Offset,
-    pub(super) pace: Pace,
+    pub(super) pace: ThrottleRate,
     /// Whether it was an in-sync voter at the last check.
     pub(super) was_in_sync: bool,
     /// `None` until it has responded since its node connected.
@@ -114,7 +114,7 @@ impl Follower {
             tried_again: None,
             told_high_watermark: Offset(-1),
             told_log_start: Offset::ZERO,
-            pace: Pace::new(answered),
+            pace: ThrottleRate::new(answered),
             was_in_sync: false,
             said: None,
             was_sent_all: false,
@@ -184,7 +184,7 @@ impl Follower {
             self.calls = Calls::default();
             (self.matched, self.taken, self.said) = (None, None, None);
             self.reached = Some(Offset::ZERO);
-            self.pace = Pace::behind();
+            self.pace = ThrottleRate::behind();
         }
     }
 

@@ -9,7 +9,7 @@ use super::Replicas;
 use super::message::{Body, Entry};
 
 /// The burst allowance. Unused budget stays available for this long, because leaders check waiting replicas only periodically.
-const SAVED_AT_MOST: Duration = Duration::from_millis(200);
+const THROTTLE_BURST: Duration = Duration::from_millis(200);
 
 /// The move throttle of one shard.
 #[derive(Debug, Default)]
@@ -35,7 +35,7 @@ impl Throttle {
         let bytes: u64 = append.entries.iter().map(bytes_of).sum();
         self.sent += bytes;
         if let Some(rate) = self.rate {
-            let from = self.free_at.max(Mono(0) + now.since(Mono(0) + SAVED_AT_MOST));
+            let from = self.free_at.max(Mono(0) + now.since(Mono(0) + THROTTLE_BURST));
             self.free_at = from + Duration::from_nanos(bytes.saturating_mul(1_000_000_000) / rate);
         }
     }

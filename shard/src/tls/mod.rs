@@ -41,7 +41,7 @@ use crate::time::{Mono, Now};
 use arriving::{Arrivals, Arriving, Dial};
 use failures::{Failures, Problem};
 pub use memory::TlsMemory;
-use pace::Pace;
+use pace::ThrottleRate;
 use session::{End, Inbox, Session};
 use table::Table;
 
@@ -124,7 +124,7 @@ pub struct TlsHost<H: Host> {
     due: BTreeSet<(Mono, ConnectionId)>,
     /// Connections on which the host has requested data that is already buffered.
     ready: Vec<ConnectionId>,
-    pace: Pace,
+    pace: ThrottleRate,
     failures: Failures,
     memory: Arc<TlsMemory>,
     counted: Option<Mono>,
@@ -174,7 +174,7 @@ impl<H: Host> TlsHost<H> {
             encrypting: BTreeSet::new(),
             due: BTreeSet::new(),
             ready: Vec::new(),
-            pace: Pace::default(),
+            pace: ThrottleRate::default(),
             failures: Failures::default(),
             memory: Arc::default(),
             counted: None,

@@ -56,7 +56,7 @@ impl ShardHost {
                 cluster.replicas.add(cluster.now, &self.state.store, id, cluster.me, initial);
             }
         }
-        self.state.share_throttle();
+        self.state.apply_move_throttle();
         let topics: Vec<_> = self.state.catalog.topics().map(|topic| topic.id).collect();
         for topic in topics {
             let partitions =

@@ -62,7 +62,7 @@ use ringmain_wire::peer::GROUP_SETTINGS_VERSION;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
-use crate::hot::host::handle_pace_told;
+use crate::hot::host::handle_peer_throttle_rate;
 use crate::peer::{Introduction, Kind, LinkEvent, Loss, Peer, PeerFrame, copy_of, encode};
 use clients::Announcements;
 use disk_rollback::{Memory, Past};
@@ -222,7 +222,7 @@ impl ShardHost {
             Kind::Replicas => self.handle_replicas_report(frame),
             Kind::AskHeat => self.handle_heat_asked(from, frame),
             Kind::HeatTold => self.handle_heat_report(frame),
-            Kind::PaceTold => handle_pace_told(self, now.mono, from, frame),
+            Kind::PaceTold => handle_peer_throttle_rate(self, now.mono, from, frame),
             Kind::SyncReport => cluster.watch.reports.handle_report(now.mono, from, frame),
             Kind::Clock => self.state.handle_clock(now, from, frame),
             Kind::Listens => self.state.handle_listens(from, Listener::Kafka, frame),

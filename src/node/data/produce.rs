@@ -28,7 +28,7 @@ use crate::host::reply::{Form, Reply};
 use crate::host::requester::Requester;
 use crate::host::requests::{Waiting, of_ticket, ticket};
 use crate::host::stages::ProduceTimes;
-use crate::hot::host::{note_sent_on, note_written, push_back, push_back_peer};
+use crate::hot::host::{note_sent_on, note_written, push_back, throttle_peer};
 use crate::peer::Peer;
 
 /// A produce request from a client of this shard.
@@ -248,7 +248,7 @@ impl ShardHost {
         let has_copy = self.state.catalog.copies(partition).contains(&peer.node);
         let is_led_here = !has_copy || matches!(self.state.led_elsewhere(partition), Ok(None));
         let Begun { result, append_time, .. } = if is_led_here {
-            push_back_peer(self, now.mono, peer, partition);
+            throttle_peer(self, now.mono, peer, partition);
             self.trace_received(now.mono);
             self.produce_traced(
                 now,

@@ -21,10 +21,10 @@ const LARGE_BYTES_MAX: usize = 48 * 1024 * 1024;
 const MIDDLING_FRAME_BYTES: usize = 1024 * 1024 + 64 * 1024;
 /// The largest frame that a native client sends.
 const NATIVE_FRAME_BYTES: usize = FRAME_BYTES_MAX_DEFAULT as usize;
-/// Time allowed for a frame in addition to one second per [`PACE_BYTES`].
+/// Time allowed for a frame in addition to one second per [`THROTTLE_BYTES`].
 const GRACE: Duration = Duration::from_secs(1);
 /// The minimum receive rate, in bytes per second.
-const PACE_BYTES: usize = 1024 * 1024;
+const THROTTLE_BYTES: usize = 1024 * 1024;
 /// How long a frame may stall. A frame of the maximum size has 101 s in total, but clients waiting behind it time out after 30 s.
 const SILENT_AT_MOST: Duration = Duration::from_secs(10);
 
@@ -182,7 +182,7 @@ impl Class {
 
     fn admit(&mut self, connection: ConnectionId, bytes: usize, now: Mono) {
         self.bytes += bytes;
-        let pace = Duration::from_secs(bytes.div_ceil(PACE_BYTES) as u64);
+        let pace = Duration::from_secs(bytes.div_ceil(THROTTLE_BYTES) as u64);
         let whole_by = now + GRACE + pace;
         let due = Some(whole_by.min(now + SILENT_AT_MOST));
         self.holders.insert(connection, Holder { bytes, buffer_bytes: 0, whole_by, due });

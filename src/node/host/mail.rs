@@ -16,7 +16,7 @@ use crate::data::fetch_messages::FetchPost;
 use crate::data::partition_tasks::{PartitionTask, TaskResult};
 use crate::data::{Acks, ForwardedBatch, OffsetFound, OffsetWanted, ProducedPart};
 use crate::groups::GroupPost;
-use crate::hot::Pace;
+use crate::hot::ThrottleRate;
 use crate::metadata::messages::MetadataPost;
 use crate::transactions::TransactionPost;
 
@@ -124,7 +124,7 @@ pub enum Mail {
         /// The result of each batch, with its index in the request.
         parts: Vec<(u32, ProducedPart)>,
         /// The rates that the receiver may admit for the sender's hot partitions, while the sender or their leaders throttle them.
-        paces: Vec<Pace>,
+        paces: Vec<ThrottleRate>,
         /// When the message was sent.
         sent: Mono,
     },

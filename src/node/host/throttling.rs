@@ -181,12 +181,12 @@ impl ShardHost {
     /// Returns the throttle time to report to a Kafka client: its quota delay, rounded up so that it is never 0, or the remaining delay for
     /// a hot partition.
     pub(crate) fn throttle_time_ms(&self, id: ConnectionId) -> i32 {
-        let may_wait = self.state.has_quotas() || self.hot.is_pushing_back();
+        let may_wait = self.state.has_quotas() || self.hot.is_throttling_hot();
         let Some(connection) = may_wait.then(|| self.clients.connections.get(&id)).flatten() else {
             return 0;
         };
         let for_quota = if self.state.has_quotas() { connection.standing.wait } else { Duration::ZERO };
-        let muted_until = connection.standing.muted_until.filter(|_| self.hot.is_pushing_back());
+        let muted_until = connection.standing.muted_until.filter(|_| self.hot.is_throttling_hot());
         let left = muted_until.map_or(Duration::ZERO, |until| until.since(self.stages.event_began()));
         i32::try_from(for_quota.as_nanos().div_ceil(1_000_000).max(left.as_millis())).unwrap_or(i32::MAX)
     }

@@ -13,7 +13,7 @@ use ringmain_wire::peer::PACE_VERSION;
 use super::bulk::BulkWindows;
 use super::loads::{Batch, Load};
 use super::peers::{Peers, told};
-use super::throttle::{Pace, Pacing};
+use super::throttle::{Pacing, ThrottleRate};
 use super::watch::{Backlog, LOOKED_EVERY, Watch};
 use super::{thousandths, whole};
 use crate::host::ShardHost;
@@ -32,7 +32,7 @@ pub(crate) struct Hot {
     pacing: Pacing,
     peers: Peers,
     /// The throttle rate as of the last sample.
-    pace: Option<Pace>,
+    pace: Option<ThrottleRate>,
     /// As of the last sample, how many requests had waited for capacity, and for how long any had.
     waits_for_room: (u64, Duration),
     logged: Option<Mono>,
@@ -62,17 +62,17 @@ impl Hot {
     }
 
     /// Returns the throttle rates sent with responses to shards that forward batches here: this shard's own, and those of remote leaders.
-    pub(crate) fn paces(&self) -> Vec<Pace> {
+    pub(crate) fn paces(&self) -> Vec<ThrottleRate> {
         self.pace.into_iter().chain(self.peers.paces()).collect()
     }
 
     /// Applies the throttle rates that a shard has reported.
-    pub(crate) fn handle_paces(&mut self, now: Mono, from: ShardId, paces: &[Pace]) {
+    pub(crate) fn handle_paces(&mut self, now: Mono, from: ShardId, paces: &[ThrottleRate]) {
         self.pacing.set(now, from, paces);
     }
 
     /// Whether the producers of any partition are being throttled.
-    pub(crate) fn is_pushing_back(&self) -> bool {
+    pub(crate) fn is_throttling_hot(&self) -> bool {
         !self.pacing.is_idle()
     }
 }
@@ -121,16 +121,16 @@ pub(crate) fn note_sent_on(
 }
 
 /// Handles a batch from another node: if its partition is throttled, sends that node the throttle rate.
-pub(crate) fn push_back_peer(host: &mut ShardHost, now: Mono, peer: Peer, partition: PartitionId) {
+pub(crate) fn throttle_peer(host: &mut ShardHost, now: Mono, peer: Peer, partition: PartitionId) {
     if host.hot.pace.is_some_and(|pace| pace.holds(partition))
         && host.state.links.as_ref().is_some_and(|links| links.version(peer.node) >= PACE_VERSION)
         && host.hot.peers.handle_sender(now, peer)
     {
-        tell_pace(host, peer);
+        send_throttle_rate(host, peer);
     }
 }
 
-fn tell_pace(host: &mut ShardHost, to: Peer) {
+fn send_throttle_rate(host: &mut ShardHost, to: Peer) {
     if let Some(links) = &mut host.state.links {
         // If the message is lost, the rate is resent at the next sample, or expires.
         let _ = links.send(to, encode(Kind::PaceTold, &told(host.hot.pace), []));
@@ -138,7 +138,7 @@ fn tell_pace(host: &mut ShardHost, to: Peer) {
 }
 
 /// Handles the throttle rate from the leader of partitions that this shard forwards to.
-pub(crate) fn handle_pace_told(host: &mut ShardHost, now: Mono, from: Peer, frame: &PeerFrame<'_>) {
+pub(crate) fn handle_peer_throttle_rate(host: &mut ShardHost, now: Mono, from: Peer, frame: &PeerFrame<'_>) {
     let Ok(told) = frame::decode(frame.body) else { return };
     host.hot.peers.handle_told(now, from, &told);
     host.hot.handle_paces(now, host.state.identity.shard, &host.hot.paces());
@@ -152,7 +152,7 @@ pub(crate) fn push_back(
     partition: PartitionId,
     bytes: usize,
 ) {
-    if !host.hot.is_pushing_back() {
+    if !host.hot.is_throttling_hot() {
         return;
     }
     let Some(connection) = host.clients.connections.get_mut(&id) else { return };
@@ -192,7 +192,7 @@ pub(crate) fn poll_heat(host: &mut ShardHost, now: Mono) {
     hot.pace = hot.watch.pace();
     hot.handle_paces(now, host.state.identity.shard, &hot.paces());
     for peer in hot.peers.poll_senders(hot.pace.is_none()) {
-        tell_pace(host, peer);
+        send_throttle_rate(host, peer);
     }
     log_heat(host, now);
 }

@@ -22,7 +22,7 @@ mod tests;
 
 pub(crate) use bulk::{BulkWindows, Priority};
 pub(crate) use host::Hot;
-pub(crate) use throttle::Pace;
+pub(crate) use throttle::ThrottleRate;
 
 /// Rounds a number for reporting.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "rounded, and it saturates")]

@@ -5,7 +5,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{NodeId, PartitionId};
 use ringmain_wire::peer::PaceTold;
 
-use super::throttle::{HOLDS_FOR, Pace};
+use super::throttle::{THROTTLE_RATE_TTL, ThrottleRate};
 use super::whole;
 use crate::peer::Peer;
 
@@ -15,7 +15,7 @@ pub(super) struct Peers {
     /// The peers that forwarded batches for a throttled partition, and when they last did. Ordered by node.
     senders: Vec<(Peer, Mono)>,
     /// The rates received from leaders, with the time of receipt.
-    paces: Vec<(Pace, Mono)>,
+    paces: Vec<(ThrottleRate, Mono)>,
 }
 
 impl Peers {
@@ -46,24 +46,24 @@ impl Peers {
         if !told.partitions.is_empty() {
             let partitions = core::array::from_fn(|index| told.partitions.get(index).copied());
             let work_per_second = told.work_per_second as f64;
-            self.paces.push((Pace { partitions, work_per_second, set_by: Some(from) }, now));
+            self.paces.push((ThrottleRate { partitions, work_per_second, set_by: Some(from) }, now));
         }
     }
 
     /// Returns the rates that other nodes have set.
-    pub(super) fn paces(&self) -> impl Iterator<Item = Pace> {
+    pub(super) fn paces(&self) -> impl Iterator<Item = ThrottleRate> {
         self.paces.iter().map(|&(pace, _)| pace)
     }
 
     /// Removes the senders and rates that have expired.
     pub(super) fn forget_old(&mut self, now: Mono) {
-        self.senders.retain(|&(_, sent)| now.since(sent) < HOLDS_FOR);
-        self.paces.retain(|&(_, told)| now.since(told) < HOLDS_FOR);
+        self.senders.retain(|&(_, sent)| now.since(sent) < THROTTLE_RATE_TTL);
+        self.paces.retain(|&(_, told)| now.since(told) < THROTTLE_RATE_TTL);
     }
 }
 
 /// Builds the message that reports a throttle rate, or its absence, to another node.
-pub(super) fn told(pace: Option<Pace>) -> PaceTold {
+pub(super) fn told(pace: Option<ThrottleRate>) -> PaceTold {
     let partitions: Vec<PartitionId> = pace.iter().flat_map(|pace| pace.partitions).flatten().collect();
     PaceTold { partitions, work_per_second: pace.map_or(0, |pace| whole(pace.work_per_second)) }
 }

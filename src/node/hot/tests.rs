@@ -18,7 +18,7 @@ use ringmain_wire::native::messages::{ProducePart, ProduceRequest, ProduceRespon
 use super::keys::Sample;
 use super::loads::Batch;
 use super::peers::{self, Peers};
-use super::throttle::{Pace, Pacing};
+use super::throttle::{Pacing, ThrottleRate};
 use super::watch::{Backlog, LOOKED_EVERY, Limit, Watch};
 use super::work_of;
 use crate::host::testing::{TestNode, request};
@@ -133,7 +133,7 @@ fn beside_others_it_gets_a_quarter_of_the_shard_however_many_shards_its_producer
 }
 
 #[test]
-fn pushing_back_ends_with_the_rush_with_the_others_and_where_they_fill_the_shard_themselves() {
+fn throttling_ends_when_the_spike_ends_or_neighbours_leave_or_saturate_the_shard() {
     for later in [&[20, 2][..], &[1_000, 0], &[1_000, 150, 150, 150]] {
         let mut shard = Shard::new();
         shard.run(20, &[1_000, 2]);
@@ -160,7 +160,7 @@ fn a_spike_takes_nothing_from_what_a_partition_usually_gets_even_on_a_shard_that
 }
 
 #[test]
-fn nobody_is_pushed_back_where_the_load_is_even_or_the_shard_keeps_up_or_it_is_switched_off() {
+fn no_throttling_if_load_is_even_or_shard_keeps_up_or_it_is_disabled() {
     for offered in [&[200, 200, 200, 2][..], &[370, 2], &[20; 40]] {
         let mut shard = Shard::new();
         shard.run(40, offered);
@@ -203,7 +203,7 @@ fn large_batches_that_only_others_have_to_wait_for_get_what_was_set_and_no_more(
 }
 
 #[test]
-fn a_stall_of_the_disk_leaves_no_steady_load_pushed_back_whose_neighbours_always_had_to_wait() {
+fn disk_stall_leaves_no_steady_load_throttled_even_if_neighbours_always_waited() {
     // A load that has lasted for 6 s only is not usual yet.
     for (looks, waited) in [(400, 512 << 10), (24, 512 << 10), (400, 0)] {
         let mut shard = Shard::new();
@@ -231,9 +231,9 @@ fn two_hot_partitions_are_found_and_persistent_queues_blame_disk_or_replicas() {
 }
 
 #[test]
-fn connections_take_turns_at_the_pace_and_none_waits_long() {
+fn throttled_connections_take_turns_and_none_waits_long() {
     let (mut pacing, now) = (Pacing::default(), Mono(0));
-    pacing.set(now, ShardId(1), &[pace_of(100.0, None)]);
+    pacing.set(now, ShardId(1), &[throttle_rate_of(100.0, None)]);
     let mut wait = |now, index, bytes| pacing.charge(now, partition(index), bytes, &mut 0).as_millis();
     assert_eq!([0, 0, 1, 0].map(|index| wait(now, index, BATCH_BYTES)), [10, 20, 0, 30]);
     assert_eq!(wait(now, 0, 100), 0, "a small request is part of a turn");
@@ -246,16 +246,16 @@ fn peer(node: u32, shard: u16) -> Peer {
     Peer { node: NodeId(node), shard: ShardId(shard) }
 }
 
-fn pace_of(batches_per_second: f64, set_by: Option<Peer>) -> Pace {
+fn throttle_rate_of(batches_per_second: f64, set_by: Option<Peer>) -> ThrottleRate {
     let work_per_second = batches_per_second * work_of(BATCH_BYTES) as f64;
-    Pace { partitions: [Some(partition(0)), None], work_per_second, set_by }
+    ThrottleRate { partitions: [Some(partition(0)), None], work_per_second, set_by }
 }
 
 #[test]
-fn of_two_paces_for_a_partition_the_slower_holds_until_it_is_taken_back() {
+fn slower_of_two_throttle_rates_applies_until_withdrawn() {
     let (mut pacing, now) = (Pacing::default(), Mono(0));
-    let (own, leaders) = (pace_of(100.0, None), pace_of(10.0, Some(peer(2, 0))));
-    let mut wait = |paces: &[Pace]| {
+    let (own, leaders) = (throttle_rate_of(100.0, None), throttle_rate_of(10.0, Some(peer(2, 0))));
+    let mut wait = |paces: &[ThrottleRate]| {
         pacing.set(now, ShardId(1), paces);
         pacing.charge(now, partition(0), BATCH_BYTES, &mut 0).as_millis()
     };
@@ -263,14 +263,14 @@ fn of_two_paces_for_a_partition_the_slower_holds_until_it_is_taken_back() {
 }
 
 #[test]
-fn a_leaders_pace_ends_when_it_says_so_or_says_nothing_for_long() {
+fn leader_throttle_ends_when_withdrawn_or_not_renewed() {
     let (mut peers, leader) = (Peers::default(), peer(2, 0));
-    peers.handle_told(Mono(0), leader, &peers::told(Some(pace_of(5.0, None))));
-    peers.handle_told(Mono(0), leader, &peers::told(Some(pace_of(10.0, None))));
-    assert_eq!(peers.paces().collect::<Vec<_>>(), [pace_of(10.0, Some(leader))]);
+    peers.handle_told(Mono(0), leader, &peers::told(Some(throttle_rate_of(5.0, None))));
+    peers.handle_told(Mono(0), leader, &peers::told(Some(throttle_rate_of(10.0, None))));
+    assert_eq!(peers.paces().collect::<Vec<_>>(), [throttle_rate_of(10.0, Some(leader))]);
     peers.handle_told(Mono(0), leader, &peers::told(None));
     assert_eq!(peers.paces().count(), 0);
-    peers.handle_told(Mono(0), leader, &peers::told(Some(pace_of(10.0, None))));
+    peers.handle_told(Mono(0), leader, &peers::told(Some(throttle_rate_of(10.0, None))));
     let left = [4, 5].map(|seconds| {
         peers.forget_old(Mono(0) + Duration::from_secs(seconds));
         peers.paces().count()
@@ -279,7 +279,7 @@ fn a_leaders_pace_ends_when_it_says_so_or_says_nothing_for_long() {
 }
 
 #[test]
-fn who_sends_here_is_told_at_once_at_each_look_and_once_when_it_is_over() {
+fn senders_are_notified_immediately_at_each_sample_and_when_throttling_ends() {
     let mut peers = Peers::default();
     let senders = [peer(3, 0), peer(2, 1), peer(3, 0), peer(3, 2)];
     assert_eq!(senders.map(|sender| peers.handle_sender(Mono(0), sender)), [true, true, false, true]);
@@ -288,7 +288,7 @@ fn who_sends_here_is_told_at_once_at_each_look_and_once_when_it_is_over() {
 }
 
 #[test]
-fn the_pace_is_shared_among_the_shards_of_other_nodes_too() {
+fn throttle_rate_is_also_divided_among_remote_shards() {
     let mut shard = Shard { senders: 12.0, ..Shard::new() };
     shard.watch.senders_max = 12;
     shard.ahead = [Backlog { unwritten: 4 << 20, uncommitted: 0 }; 2];
@@ -407,7 +407,7 @@ fn overload(node: &mut TestNode) {
     let (orders, trickle) = (produce(node, ORDERS, 10).repeat(200), produce(node, OTHERS, 10));
     node.send(other, &trickle);
     for _ in 0..6 {
-        if node.shard(0).hot.is_pushing_back() {
+        if node.shard(0).hot.is_throttling_hot() {
             return;
         }
         (0..6).for_each(|_| node.send(buyer, &orders));

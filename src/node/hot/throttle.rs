@@ -19,11 +19,11 @@ const TURN_WORK: u64 = 64 << 10;
 /// The longest single wait: the connection may carry heartbeats, and the client's requests time out.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 /// A throttle rate expires after this time unless it is renewed.
-pub(super) const HOLDS_FOR: Duration = Duration::from_secs(5);
+pub(super) const THROTTLE_RATE_TTL: Duration = Duration::from_secs(5);
 
 /// The rate that a shard may admit for the hot partitions of one shard, which may be itself.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Pace {
+pub struct ThrottleRate {
     pub(super) partitions: [Option<PartitionId>; HOT_MAX],
     /// The rate for all of these partitions together.
     pub(super) work_per_second: f64,
@@ -31,7 +31,7 @@ pub struct Pace {
     pub(super) set_by: Option<Peer>,
 }
 
-impl Pace {
+impl ThrottleRate {
     pub(super) fn holds(&self, partition: PartitionId) -> bool {
         self.partitions.contains(&Some(partition))
     }
@@ -40,7 +40,7 @@ impl Pace {
 #[derive(Debug)]
 struct Lane {
     owner: ShardId,
-    pace: Pace,
+    pace: ThrottleRate,
     told: Mono,
     /// When the debt for all admitted work is paid off.
     free_at: Mono,
@@ -70,7 +70,7 @@ impl Pacing {
     }
 
     /// Replaces the throttle rates for the partitions of `owner`.
-    pub(super) fn set(&mut self, now: Mono, owner: ShardId, paces: &[Pace]) {
+    pub(super) fn set(&mut self, now: Mono, owner: ShardId, paces: &[ThrottleRate]) {
         let goes_on = |lane: &Lane| paces.iter().any(|pace| pace.set_by == lane.pace.set_by);
         self.lanes.retain(|lane| lane.owner != owner || goes_on(lane));
         for &pace in paces {
@@ -89,7 +89,7 @@ impl Pacing {
         bytes: usize,
         sent: &mut u64,
     ) -> Duration {
-        self.lanes.retain(|lane| now.since(lane.told) < HOLDS_FOR);
+        self.lanes.retain(|lane| now.since(lane.told) < THROTTLE_RATE_TTL);
         let work = work_of(bytes);
         // Both the leader and the forwarding shard may have set a rate.
         let lanes = self.lanes.iter_mut().filter(|lane| lane.pace.holds(partition));

@@ -11,7 +11,7 @@ use ringmain_wire::ids::PartitionId;
 use super::control::{Control, Seen};
 use super::keys::Sample;
 use super::loads::{Batch, Load, Loads};
-use super::throttle::{HOT_MAX, Pace};
+use super::throttle::{HOT_MAX, ThrottleRate};
 use super::work_of;
 
 /// The sampling interval.
@@ -41,7 +41,7 @@ const WORK_MIN: f64 = (16 << 20) as f64;
 /// One or two partitions are the cause if together they make this fraction of the work, and each more than a third.
 const SHARE_HOT: f64 = 0.8;
 /// A throttled partition stays hot while it makes this fraction of the work.
-const SHARE_PUSHED_BACK: f64 = 0.125;
+const THROTTLED_WORK_FRACTION: f64 = 0.125;
 
 /// The saturated resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -230,7 +230,8 @@ impl Watch {
                     let limit = if load.is_sent_on { Limit::Forwarding } else { limit };
                     (load.heat, load.suspicion, hot) = (Some((now, limit)), SUSPICION_MAX, hot + 1);
                 }
-            } else if held_at.is_some_and(|(_, at)| load.fresh.work() > SHARE_PUSHED_BACK * span.work_at(at))
+            } else if held_at
+                .is_some_and(|(_, at)| load.fresh.work() > THROTTLED_WORK_FRACTION * span.work_at(at))
             {
                 load.suspicion = SUSPICION_MAX;
             } else {
@@ -298,9 +299,9 @@ impl Watch {
     }
 
     /// Returns the rate that each shard may admit for this shard's hot partitions, while they are throttled.
-    pub(super) fn pace(&self) -> Option<Pace> {
+    pub(super) fn pace(&self) -> Option<ThrottleRate> {
         let work_per_second = self.control?.for_each_shard();
         let mut hot = self.hot().map(|load| load.partition);
-        Some(Pace { partitions: core::array::from_fn(|_| hot.next()), work_per_second, set_by: None })
+        Some(ThrottleRate { partitions: core::array::from_fn(|_| hot.next()), work_per_second, set_by: None })
     }
 }

@@ -98,7 +98,7 @@ fn consumers_on_all_shards_share_one_quota() {
 }
 
 #[test]
-fn a_producer_is_told_its_wait_and_not_read_until_that_is_over_or_its_quota_gone() {
+fn producer_gets_its_throttle_time_and_is_not_read_until_it_ends_or_the_quota_is_removed() {
     let (mut client, batch) = node();
     set(&mut client, "client-id=other", "producer_byte_rate", Some(1.0));
     let wait =

@@ -126,7 +126,7 @@ impl ShardHost {
         let counts = now.mono >= self.state.growth.counted_at + FULL_CHECK_INTERVAL;
         if counts {
             self.state.growth.counted_at = now.mono;
-            self.state.share_throttle();
+            self.state.apply_move_throttle();
             self.update_lagging_replicas();
         }
         self.state.growth.relocation.try_again();
@@ -156,7 +156,7 @@ impl ShardHost {
         }
         self.state.follow_members(effects);
         self.state.set_desired_replicas(PartitionId::METADATA);
-        self.state.share_throttle();
+        self.state.apply_move_throttle();
         self.state.tell_of_layout(change);
     }
 

@@ -48,7 +48,7 @@ impl ShardState {
     }
 
     /// Applies this shard's fraction of the throttle rate to its replicas.
-    pub(in crate::cluster) fn share_throttle(&mut self) {
+    pub(in crate::cluster) fn apply_move_throttle(&mut self) {
         let layout = self.catalog.layout();
         let moving = layout.moving().iter().filter(|_| layout.is_throttled());
         let streams = moving.flat_map(|&id| {
