@@ -22,7 +22,7 @@ const SECRET_BYTES: usize = 32;
 /// Authentication state shared by the gateway and the shards of a node: a secret that is generated at each start and never leaves the
 /// process, and the state that all ports have in common.
 #[derive(Clone)]
-pub struct Voucher {
+pub struct ImpersonationAuth {
     secret: Arc<[u8; SECRET_BYTES]>,
     password_changes: Arc<AtomicU64>,
     demand: Arc<AtomicU8>,
@@ -30,7 +30,7 @@ pub struct Voucher {
     pub throttle: Arc<LoginThrottle>,
 }
 
-impl Voucher {
+impl ImpersonationAuth {
     /// Creates the shared state. `secret` must be new for each run.
     pub fn new(secret: [u8; SECRET_BYTES]) -> Self {
         let seed = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &secret), b"throttle");
@@ -96,7 +96,7 @@ impl Voucher {
     }
 }
 
-impl fmt::Debug for Voucher {
+impl fmt::Debug for ImpersonationAuth {
     /// Omits the secret.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str("Voucher")
@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn only_who_has_the_secret_vouches() {
-        let voucher = Voucher::new([7; 32]);
+        let voucher = ImpersonationAuth::new([7; 32]);
         assert_eq!(voucher.check_proof(&voucher.proof(Some(b"stamp"))), Some(&b"stamp"[..]));
         for presented in [&[7; 31][..], &[], &[8; 32]] {
             assert_eq!(voucher.check_proof(presented), None, "{presented:?}");
@@ -119,7 +119,7 @@ mod tests {
 
     #[test]
     fn a_name_and_a_password_have_a_digest_of_their_own() {
-        let voucher = Voucher::new([7; 32]);
+        let voucher = ImpersonationAuth::new([7; 32]);
         let digest = |user: &str, password: &str| {
             voucher.digest(&[user.as_bytes(), password.as_bytes()]).as_ref().to_vec()
         };

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ringmain_client::scram::{Mechanism, Nonces};
 
 use super::certificates::UserRules;
-use super::gateway_auth::Voucher;
+use super::gateway_auth::ImpersonationAuth;
 use super::plain::PlainLogin;
 use super::scram::{Challenge, Credentials, Opening, Refusal};
 use super::throttle::LoginThrottle;
@@ -91,7 +91,7 @@ pub struct Logins {
     /// The time after which Kafka clients must re-authenticate. `None` means never.
     pub lifetime: Option<Duration>,
     /// The impersonation credential of this node's gateway, if there is a gateway.
-    pub voucher: Option<Voucher>,
+    pub voucher: Option<ImpersonationAuth>,
     /// Shared with the other shards and the gateway through the voucher.
     pub throttle: Arc<LoginThrottle>,
 }
@@ -127,7 +127,7 @@ impl Logins {
     }
 
     /// Lets the holder of `voucher` impersonate users.
-    pub fn with_voucher(self, voucher: Voucher) -> Self {
+    pub fn with_voucher(self, voucher: ImpersonationAuth) -> Self {
         Self { throttle: Arc::clone(&voucher.throttle), voucher: Some(voucher), ..self }
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use ringmain_access::gateway_auth::Voucher;
+use ringmain_access::gateway_auth::ImpersonationAuth;
 use ringmain_client::{Security, Tls};
 use ringmain_wire::native::vouching::{Hidden, VouchRequest, VouchedCaller};
 use tokio::sync::watch;
@@ -57,7 +57,7 @@ pub(super) struct Door {
     pub(super) native: SocketAddr,
     /// Set if the shards require TLS.
     pub(super) tls: Option<Tls>,
-    pub(super) voucher: Voucher,
+    pub(super) voucher: ImpersonationAuth,
 }
 
 impl Door {
@@ -192,7 +192,7 @@ mod tests {
 
     fn callers() -> Callers {
         let native = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
-        Callers::new(Door { native, tls: None, voucher: Voucher::new([7; 32]) })
+        Callers::new(Door { native, tls: None, voucher: ImpersonationAuth::new([7; 32]) })
     }
 
     fn who(user: Option<&str>, number: u32) -> Who {

@@ -58,7 +58,7 @@ use self::messages::Once;
 use self::metrics::Scrapes;
 pub use self::port::Port;
 use ringmain_access::certificates::UserRules;
-use ringmain_access::gateway_auth::Voucher;
+use ringmain_access::gateway_auth::ImpersonationAuth;
 use ringmain_access::wrong_port::{ClientPorts, WrongPorts};
 use ringmain_tls::Tls;
 
@@ -93,7 +93,7 @@ pub struct GatewayOptions {
     /// Maps client certificates to users. `None` if clients are not asked for one.
     pub user_rules: Option<UserRules>,
     /// Proves to the shards that the gateway may impersonate callers.
-    pub voucher: Voucher,
+    pub voucher: ImpersonationAuth,
 }
 
 /// The node's handle to the gateway's thread.
@@ -255,7 +255,7 @@ mod tests {
             ports: ClientPorts::default(),
             tls: None,
             user_rules: None,
-            voucher: Voucher::new([0; 32]),
+            voucher: ImpersonationAuth::new([0; 32]),
         };
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let error = runtime.block_on(async { Gateway::start(second, options).unwrap_err() });

@@ -8,7 +8,7 @@ use axum::http::header::WWW_AUTHENTICATE;
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use ringmain_access::gateway_auth::Voucher;
+use ringmain_access::gateway_auth::ImpersonationAuth;
 use ringmain_access::login::Demand;
 
 use super::App;
@@ -25,7 +25,7 @@ use super::traffic::{is_probe, now};
 #[derive(Debug)]
 pub(super) struct Logins {
     /// Holds the authentication mode, which follows the cluster's.
-    voucher: Voucher,
+    voucher: ImpersonationAuth,
     /// Whether TLS clients must present a certificate that names a user, or log in.
     requests_certificates: bool,
     passwords: Passwords,
@@ -34,7 +34,7 @@ pub(super) struct Logins {
 }
 
 impl Logins {
-    pub(super) fn new(requests_certificates: bool, voucher: Voucher) -> Self {
+    pub(super) fn new(requests_certificates: bool, voucher: ImpersonationAuth) -> Self {
         let sessions = Sessions::new(&voucher);
         Self { requests_certificates, sessions, passwords: Passwords::new(voucher.clone()), voucher }
     }

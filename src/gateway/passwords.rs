@@ -10,7 +10,7 @@ use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderMap, StatusCode};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ringmain_access::gateway_auth::Voucher;
+use ringmain_access::gateway_auth::ImpersonationAuth;
 use ringmain_access::throttle::REJECTION_DELAY;
 use ringmain_client::{Client, ErrorCode};
 use ringmain_wire::native::vouching::{CheckPasswordRequest, CheckPasswordResponse, Hidden};
@@ -76,7 +76,7 @@ pub(super) fn refusal(detail: impl Into<String>) -> Problem {
 /// The cache of verified passwords, keyed by a digest of user and password.
 #[derive(Debug)]
 pub(super) struct Passwords {
-    voucher: Voucher,
+    voucher: ImpersonationAuth,
     right: Mutex<BTreeMap<Vec<u8>, Slot>>,
 }
 
@@ -88,14 +88,14 @@ pub(super) type Slot = Arc<tokio::sync::Mutex<Option<Right>>>;
 pub(super) struct Right {
     /// The password is not checked again before this time.
     until: Instant,
-    /// [`Voucher::password_changes`] before the check.
+    /// [`ImpersonationAuth::password_changes`] before the check.
     changes: u64,
     /// Lets the broker confirm cheaply that the password is still valid.
     pub(super) stamp: Hidden,
 }
 
 impl Passwords {
-    pub(super) fn new(voucher: Voucher) -> Self {
+    pub(super) fn new(voucher: ImpersonationAuth) -> Self {
         Self { voucher, right: Mutex::default() }
     }
 

@@ -29,12 +29,12 @@ pub use self::problem::TlsProblem;
 pub struct Security {
     tls: Option<Tls>,
     login: Option<Login>,
-    voucher: Option<Voucher>,
+    voucher: Option<ImpersonationAuth>,
 }
 
 /// The caller that a node's gateway impersonates.
 #[derive(Clone, Debug)]
-pub(crate) struct Voucher {
+pub(crate) struct ImpersonationAuth {
     pub(crate) request: VouchRequest,
     /// Set to true when the node refuses or ceases to serve the caller.
     pub(crate) turned_away: watch::Sender<bool>,
@@ -61,11 +61,11 @@ impl Security {
     #[doc(hidden)]
     #[must_use]
     pub fn speaking_for(self, request: VouchRequest, turned_away: watch::Sender<bool>) -> Self {
-        Self { voucher: Some(Voucher { request, turned_away }), ..self }
+        Self { voucher: Some(ImpersonationAuth { request, turned_away }), ..self }
     }
 
     /// Returns the caller that the connections impersonate, if any.
-    pub(crate) const fn voucher(&self) -> Option<&Voucher> {
+    pub(crate) const fn voucher(&self) -> Option<&ImpersonationAuth> {
         self.voucher.as_ref()
     }
 

@@ -79,7 +79,7 @@ fn whoever_may_change_something_may_see_it() {
 }
 
 #[test]
-fn addresses_and_strangers() {
+fn acls_match_addresses_and_unauthenticated_clients() {
     let acls = ["allow ann all topic * 10.0.0.1", "deny * all topic secrets ::ffff:10.0.0.1"];
     check(&acls, "ann", Alter, "orders", true);
     check(&acls, "ann", Read, "secrets", false);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::http::HeaderMap;
 use axum::http::header::COOKIE;
-use ringmain_access::gateway_auth::Voucher;
+use ringmain_access::gateway_auth::ImpersonationAuth;
 use ringmain_client::scram::Nonces;
 use tokio::time::Instant;
 
@@ -44,7 +44,7 @@ pub(crate) struct Session {
 }
 
 impl Sessions {
-    pub(crate) fn new(voucher: &Voucher) -> Self {
+    pub(crate) fn new(voucher: &ImpersonationAuth) -> Self {
         let draw = |purpose: &str| {
             let digest = voucher.digest(&[b"console", purpose.as_bytes()]);
             *digest.as_ref().first_chunk::<32>().expect("a digest of 256 bits")
@@ -123,7 +123,7 @@ mod tests {
 
     #[test]
     fn a_cookie_stands_for_a_login_until_that_is_over() {
-        let (sessions, now) = (Sessions::new(&Voucher::new([7; 32])), now());
+        let (sessions, now) = (Sessions::new(&ImpersonationAuth::new([7; 32])), now());
         let cookie = sessions.begin(now, "ann".into(), Slot::default(), true);
         assert!(cookie.ends_with("; HttpOnly; SameSite=Strict; Secure"), "{cookie}");
         let (ann, bob) = (sent(&cookie), begin(&sessions, now, "bob"));
@@ -133,13 +133,13 @@ mod tests {
         assert!(sessions.end(&ann).contains("Max-Age=0"));
         assert_eq!((user(now, &ann), user(now, &bob)), (None, Some("bob".into())));
         assert_eq!(user(now, &HeaderMap::new()), None);
-        let other = Sessions::new(&Voucher::new([8; 32]));
+        let other = Sessions::new(&ImpersonationAuth::new([8; 32]));
         assert!(other.find(now, &bob).is_none(), "another node on the same host");
     }
 
     #[test]
     fn of_too_many_logins_the_oldest_go() {
-        let (sessions, began) = (Sessions::new(&Voucher::new([7; 32])), now());
+        let (sessions, began) = (Sessions::new(&ImpersonationAuth::new([7; 32])), now());
         let first = begin(&sessions, began, "first");
         let second = begin(&sessions, began + Duration::from_secs(1), "second");
         let later = began + Duration::from_secs(2);
@@ -149,7 +149,7 @@ mod tests {
 
     #[test]
     fn who_logs_in_over_and_over_logs_only_himself_out() {
-        let (sessions, began) = (Sessions::new(&Voucher::new([7; 32])), now());
+        let (sessions, began) = (Sessions::new(&ImpersonationAuth::new([7; 32])), now());
         let (ann, bob) = (begin(&sessions, began, "ann"), begin(&sessions, began, "bob"));
         let later = began + Duration::from_secs(1);
         (0..SESSIONS_MAX).for_each(|_| drop(begin(&sessions, later, "bob")));

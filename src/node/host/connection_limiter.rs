@@ -138,7 +138,7 @@ impl ShardHost {
     /// lock users out.
     pub(super) fn seat(&mut self, now: Mono, from: &Requester, effects: &mut Effects<Mail>) -> Placed {
         let mut seat = self.access.login_desk.seating.seats.take(from.address());
-        if matches!(seat, Err(Full::Node(_))) && self.unseat_oldest_stranger(effects) {
+        if matches!(seat, Err(Full::Node(_))) && self.evict_oldest_unauthenticated(effects) {
             seat = self.access.login_desk.seating.seats.take(from.address());
         }
         self.access.login_desk.seating.place(now, from, seat)
@@ -191,7 +191,7 @@ mod tests {
     use core::num::NonZeroU32;
 
     use ringmain_access::connection_permits::ConnectionLimits;
-    use ringmain_access::gateway_auth::{GATEWAY_NAME, Voucher};
+    use ringmain_access::gateway_auth::{GATEWAY_NAME, ImpersonationAuth};
     use ringmain_access::login::{Demand, Logins};
     use ringmain_shard::event::Ends;
     use ringmain_wire::native::errors::ErrorCode;
@@ -214,7 +214,7 @@ mod tests {
         let seats = Arc::new(Seats::new(ConnectionLimits { of_node, of_address }, 100, 1));
         TestNode::new(2, |mut host| {
             host.set_seats(Arc::clone(&seats), 50);
-            host.with_logins(Logins::new(demand, &[7; 32]).with_voucher(Voucher::new(SECRET)))
+            host.with_logins(Logins::new(demand, &[7; 32]).with_voucher(ImpersonationAuth::new(SECRET)))
         })
     }
 
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn on_a_full_node_the_oldest_who_has_not_logged_in_makes_room() {
+    fn full_node_evicts_the_oldest_unauthenticated_connection() {
         let mut node = node_with(Demand::Required, 2, 1);
         let oldest = connect(&mut node, 0, Listener::Native, "10.0.0.2");
         let older = connect(&mut node, 0, Listener::Kafka, "10.0.0.3");

@@ -30,7 +30,7 @@ const LOGGED_IN_WITHIN: Duration = Duration::from_secs(10);
 /// How long a rejected client's connection stays open so that it can read the rejection.
 const HEARD_WITHIN: Duration = Duration::from_millis(100);
 /// Maximum number of connections waiting to log in. Beyond it, the oldest is closed.
-const STRANGERS_MAX: usize = 4_096;
+const UNAUTHENTICATED_MAX: usize = 4_096;
 
 /// The authentication state of one shard.
 #[derive(Debug, Default)]
@@ -81,11 +81,11 @@ impl LoginDesk {
         client.user =
             certificates.as_ref().zip(client.certificate()).and_then(|(rules, shown)| rules.user_of(shown));
         let is_needed = *demand == Demand::Required || client.is_encrypted() && certificates.is_some();
-        let is_stranger = is_needed && client.user.is_none();
-        if is_stranger {
+        let is_unauthenticated = is_needed && client.user.is_none();
+        if is_unauthenticated {
             self.expected.push_back((now + LOGGED_IN_WITHIN, client.connection));
         }
-        is_stranger
+        is_unauthenticated
     }
 
     /// Returns the next deadline, such as a login timeout or the close of a rejected connection.
@@ -188,18 +188,18 @@ impl ShardHost {
     /// Returns counters for the clients that have yet to log in, and their limit. Empty if authentication is off.
     pub(crate) fn login_counters(&self) -> impl Iterator<Item = Counter> {
         let has_logins = self.access.login_desk.logins.demand != Demand::Off;
-        let is_stranger = |connection: &&Connection| connection.phase() == Phase::LoggingIn;
-        let unauthenticated = self.clients.connections.values().filter(is_stranger).count() as u64;
+        let is_unauthenticated = |connection: &&Connection| connection.phase() == Phase::LoggingIn;
+        let unauthenticated = self.clients.connections.values().filter(is_unauthenticated).count() as u64;
         let counters = [
             ("connections_logging_in", unauthenticated),
-            ("connections_logging_in_max", STRANGERS_MAX as u64),
+            ("connections_logging_in_max", UNAUTHENTICATED_MAX as u64),
         ];
         let counters = counters.into_iter().filter(move |_| has_logins);
         counters.map(|(name, value)| Counter { name: name.to_owned(), value })
     }
 
     /// Closes the connections of clients that did not log in in time or were rejected.
-    pub(crate) fn cut_off_strangers(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+    pub(crate) fn disconnect_unauthenticated(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         self.cut_off_unseated(now, effects);
         self.access.login_desk.log_repeats(now);
         // A node that is stopping does not wait for delays.
@@ -214,7 +214,7 @@ impl ShardHost {
             self.clients.touched.push(id);
         }
         let is_due = |manager: &LoginDesk| manager.expected.front().is_some_and(|(due, _)| *due <= now);
-        while is_due(&self.access.login_desk) || self.access.login_desk.expected.len() > STRANGERS_MAX {
+        while is_due(&self.access.login_desk) || self.access.login_desk.expected.len() > UNAUTHENTICATED_MAX {
             let Some((_, id)) = self.access.login_desk.expected.pop_front() else { return };
             if let Some(connection) = self.clients.connections.get_mut(&id)
                 && connection.admission.is_needed
@@ -226,7 +226,7 @@ impl ShardHost {
     }
 
     /// Closes the oldest unauthenticated connection that holds a permit, and frees the permit immediately. Returns whether there was one.
-    pub(super) fn unseat_oldest_stranger(&mut self, effects: &mut Effects<Mail>) -> bool {
+    pub(super) fn evict_oldest_unauthenticated(&mut self, effects: &mut Effects<Mail>) -> bool {
         let LoginDesk { expected, seating, .. } = &mut self.access.login_desk;
         for (index, &(_, id)) in expected.iter().enumerate() {
             if let Some(connection) = self.clients.connections.get_mut(&id)
@@ -425,7 +425,7 @@ impl RequestContext<'_> {
 
 impl Clients {
     /// Whether the client must log in before it is served anything else.
-    pub(crate) fn is_stranger(&self, from: &Requester) -> bool {
+    pub(crate) fn is_unauthenticated(&self, from: &Requester) -> bool {
         self.connections.get(&from.connection).is_some_and(|found| found.phase() == Phase::LoggingIn)
     }
 

@@ -503,7 +503,7 @@ impl Host for ShardHost {
         self.state.send_ahead_of(before_writes, now.mono, effects);
         self.watch_cluster(now);
         self.clients.cut_off_slow_clients(now.mono, effects);
-        self.cut_off_strangers(now.mono, effects);
+        self.disconnect_unauthenticated(now.mono, effects);
         self.access.audit.tell(now.mono);
         self.poll_incremental_responses();
         self.clients.poll_touched(now.mono, effects);

@@ -181,7 +181,10 @@ impl ShardHost {
             Form::Kafka(form) => {
                 // The client may have disconnected.
                 let Some(from) = self.clients.requester(reply.key.connection) else { return };
-                form.encode_group_response(answer, kafka::Sight::new(self.authorizer().judge(), from))
+                form.encode_group_response(
+                    answer,
+                    kafka::ClientAuthorizer::new(self.authorizer().judge(), from),
+                )
             }
         };
         self.clients.respond_owned(reply.key, bytes);

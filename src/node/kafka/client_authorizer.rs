@@ -8,12 +8,12 @@ use crate::host::views::Authorizer;
 
 /// The authorizer as it applies to one client.
 #[derive(Clone, Copy)]
-pub(crate) struct Sight<'a> {
+pub(crate) struct ClientAuthorizer<'a> {
     judge: Judge<'a>,
     from: &'a Requester,
 }
 
-impl<'a> Sight<'a> {
+impl<'a> ClientAuthorizer<'a> {
     pub(crate) fn new(judge: Judge<'a>, from: &'a Requester) -> Self {
         Self { judge, from }
     }
@@ -37,8 +37,8 @@ impl<'a> Sight<'a> {
 }
 
 /// Returns the authorizer as it applies to the client `from`.
-pub(super) fn sight<'a>(authorizer: Authorizer<'a>, from: &'a Requester) -> Sight<'a> {
-    Sight::new(authorizer.judge(), from)
+pub(super) fn sight<'a>(authorizer: Authorizer<'a>, from: &'a Requester) -> ClientAuthorizer<'a> {
+    ClientAuthorizer::new(authorizer.judge(), from)
 }
 
 /// Returns the operations that Kafka clients know for resources of `kind`.

@@ -11,7 +11,7 @@ use ringmain_wire::kafka::consumer_group_describe::{
     Assignment, ConsumerGroupDescribeRequest, DescribedGroup, Member, TopicPartitions,
 };
 
-use super::client_authorizer::Sight;
+use super::client_authorizer::ClientAuthorizer;
 use super::groups::code_of;
 use super::multi_group::Wish;
 use super::multi_group::kafka_ask_about_groups;
@@ -34,7 +34,7 @@ pub(super) fn kafka_consumer_group_describe(
 /// Returns a group's description unless its members read a topic that is hidden from the client.
 pub(super) fn seen<'a>(
     description: &'a ConsumerGroupDescription,
-    sight: Sight<'_>,
+    sight: ClientAuthorizer<'_>,
 ) -> Result<&'a ConsumerGroupDescription, GroupError> {
     let assignments =
         description.members.iter().flat_map(|member| member.assigned.iter().chain(&member.target));

@@ -8,7 +8,7 @@ use ringmain_coordinators::groups::{Answer, GroupError, Request};
 use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 
-use super::client_authorizer::Sight;
+use super::client_authorizer::ClientAuthorizer;
 use super::client_authorizer::sight;
 use super::form::{Form, Kept};
 use super::needs::is_permitted;
@@ -106,7 +106,7 @@ pub(super) fn kafka_ask_unless(
 
 impl Form {
     /// Encodes the coordinator's response, limited to what the client is authorized to see.
-    pub(crate) fn encode_group_response(self, answer: Answer, sight: Sight<'_>) -> Bytes {
+    pub(crate) fn encode_group_response(self, answer: Answer, sight: ClientAuthorizer<'_>) -> Bytes {
         match (&self.kept, answer) {
             (Kept::Member, Answer::Join(joined)) => {
                 self.encode(&join_group::response(self.version, joined.as_ref()))

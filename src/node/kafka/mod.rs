@@ -109,7 +109,7 @@ use offset_lookup::Seeking;
 
 pub use crate::host::disk_room::DiskRoom;
 pub use crate::host::kafka_settings::KafkaSettings;
-pub(crate) use client_authorizer::Sight;
+pub(crate) use client_authorizer::ClientAuthorizer;
 pub(crate) use form::Form;
 
 /// Kafka requests that are handled over several iterations of the event loop.
@@ -229,10 +229,10 @@ fn handle_kafka_frame(
     if connection.is_some_and(|connection| connection.admission.speaks_bare_sasl) {
         return Ok(handle_bare_sasl(&mut host.context(), now.mono, from, frame, effects));
     }
-    let is_stranger = connection.is_some_and(|connection| connection.phase() == Phase::LoggingIn);
+    let is_unauthenticated = connection.is_some_and(|connection| connection.phase() == Phase::LoggingIn);
     let is_over = connection.is_some_and(|connection| connection.admission.is_over(connection.arrived()));
     let (header, body) = RequestHeader::split(frame).map_err(Closing::Malformed)?;
-    if is_stranger && !sasl::is_for_strangers(header.api) {
+    if is_unauthenticated && !sasl::is_allowed_unauthenticated(header.api) {
         host.access.tell_nameless(now.mono, from);
         return Err(Closing::NotLoggedIn);
     }

@@ -14,7 +14,7 @@ use ringmain_wire::kafka::describe_groups::DescribeGroupsResponse;
 use ringmain_wire::kafka::offset_fetch::OffsetFetchResponse;
 use ringmain_wire::kafka::{Api, Elements, Written};
 
-use super::client_authorizer::Sight;
+use super::client_authorizer::ClientAuthorizer;
 use super::form::{Form, Kept};
 use super::needs::Needs;
 use super::needs::has_needed;
@@ -112,7 +112,7 @@ impl SeveralGroups {
     fn tell(&mut self, version: i16, answer: &Answer, judge: Judge<'_>) {
         let asked = self.under_way.pop_front().expect("only what was asked is answered");
         let UnderWay { group, names_topics } = asked;
-        let sight = Sight::new(judge, &self.from);
+        let sight = ClientAuthorizer::new(judge, &self.from);
         let operations =
             || if self.tells_operations { sight.operations(Resource::group(&group)) } else { i32::MIN };
         match answer {

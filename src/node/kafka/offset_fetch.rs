@@ -12,7 +12,7 @@ use ringmain_wire::kafka::offset_fetch::{
     OffsetFetchResponseTopics,
 };
 
-use super::client_authorizer::Sight;
+use super::client_authorizer::ClientAuthorizer;
 use super::form::Kept;
 use super::groups::kafka_ask_group;
 use super::groups::{Named, code_of};
@@ -82,7 +82,7 @@ fn once<'a>(topics: impl Iterator<Item = (&'a str, &'a [i32])>) -> Vec<(String, 
 /// Determines which of a group's topics a client gets to see.
 #[derive(Clone, Copy)]
 pub(super) struct Seen<'a> {
-    pub(super) sight: Sight<'a>,
+    pub(super) sight: ClientAuthorizer<'a>,
     /// The request lists its topics, so each denied topic gets an error. A request for all topics omits the denied ones.
     pub(super) names_topics: bool,
 }
@@ -230,7 +230,7 @@ mod tests {
             user: None,
             is_node_itself: false,
         };
-        let sight = Sight::new(Judge::new(&catalog, Demand::Off), &from);
+        let sight = ClientAuthorizer::new(Judge::new(&catalog, Demand::Off), &from);
         let (seen, refusal) = (Seen { sight, names_topics: true }, GroupError::Unavailable);
         assert_eq!(group("billing", Err(&refusal), seen).error_code, KafkaError::NotCoordinator);
         let response = response(&named, Err(&refusal), seen);

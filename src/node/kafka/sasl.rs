@@ -26,7 +26,7 @@ use crate::host::{ShardHost, reply};
 const FAILED: &str = "Authentication failed: Invalid username or password";
 
 /// Returns whether an API is served to clients that have not authenticated yet.
-pub(super) const fn is_for_strangers(api: Api) -> bool {
+pub(super) const fn is_allowed_unauthenticated(api: Api) -> bool {
     matches!(api, Api::ApiVersions) || is_of_logins(api)
 }
 
@@ -191,7 +191,7 @@ mod tests {
     use core::time::Duration;
 
     use ringmain_access::certificates::UserRules;
-    use ringmain_access::gateway_auth::Voucher;
+    use ringmain_access::gateway_auth::ImpersonationAuth;
     use ringmain_access::login::Logins;
     use ringmain_access::scram::Credentials;
     use ringmain_access::users::{Secret, User};
@@ -211,7 +211,7 @@ mod tests {
 
     /// A client of a node that demands a login, and has a user.
     fn client() -> Client {
-        let (mut client, voucher) = (Client::new(1), Voucher::new([9; 32]));
+        let (mut client, voucher) = (Client::new(1), ImpersonationAuth::new([9; 32]));
         let logins = || Logins::new(Demand::Required, &[7; 32]).with_voucher(voucher.clone());
         client.node = TestNode::new(2, |host| host.with_logins(logins()));
         let mechanism = Mechanism::Sha512;

@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_log_in_is_cut_off_and_who_has_stays() {
+    fn unauthenticated_clients_are_disconnected_and_authenticated_ones_stay() {
         let mut node = node();
         let [silent, known] = [0, 0].map(|shard| node.greet(shard));
         node.take_sent(known);

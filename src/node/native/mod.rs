@@ -65,7 +65,7 @@ use crate::native::transactions::{
     native_list_transactions, native_produce_in_transaction,
 };
 use crate::native::users::{native_alter_user, native_list_users};
-use crate::native::vouching::{native_check_password, native_vouch};
+use crate::native::vouching::{native_check_password, native_impersonate};
 
 /// Maximum size of a request body: far above any sensible one, but small enough that retaining it is cheap.
 const REQUEST_BODY_BYTES_MAX: usize = 1024 * 1024;
@@ -158,11 +158,14 @@ fn handle_native_frame(
         host.clients.connections.entry(from.connection).and_modify(Connection::close);
         return Flow::Next;
     }
-    let is_stranger = host.clients.is_stranger(from);
-    if is_stranger && api != Some(Api::Vouch) && turn_unseated_away(&mut host.context(), now, from, frame) {
+    let is_unauthenticated = host.clients.is_unauthenticated(from);
+    if is_unauthenticated
+        && api != Some(Api::Vouch)
+        && turn_unseated_away(&mut host.context(), now, from, frame)
+    {
         return Flow::Next;
     }
-    if is_stranger && !matches!(api, Some(Api::Hello | Api::Login | Api::Vouch)) {
+    if is_unauthenticated && !matches!(api, Some(Api::Hello | Api::Login | Api::Vouch)) {
         host.access.tell_nameless(now.mono, from);
         let problem =
             "this broker serves nobody who has not logged in; give a user with --user and --password-file";
@@ -211,7 +214,7 @@ fn handle_native_frame(
         Some(Api::AddPartitions) => native_add_partitions(host, now.mono, from, frame, effects),
         Some(Api::DeleteTopic) => native_delete_topic(host, now.mono, from, frame, effects),
         Some(Api::Login) => native_login(&mut host.context(), now.mono, from, frame),
-        Some(Api::Vouch) => native_vouch(&mut host.context(), now.mono, from, frame),
+        Some(Api::Vouch) => native_impersonate(&mut host.context(), now.mono, from, frame),
         Some(Api::CheckPassword) => {
             native_check_password(&mut host.context(), now.mono, from, frame, effects)
         }

@@ -30,7 +30,7 @@ use crate::host::requester::Requester;
 /// The error message for any other client.
 const NOT_FOR_CLIENTS: &str = "only the HTTP gateway of this node may act for others";
 
-pub(super) fn native_vouch(
+pub(super) fn native_impersonate(
     context: &mut RequestContext<'_>,
     now: Mono,
     from: &Requester,
@@ -53,7 +53,7 @@ pub(super) fn native_vouch(
                 let known = if is_known {
                     Ok(())
                 } else {
-                    check_vouched_user(context.authorizer(), user.as_deref(), stamp)
+                    check_impersonated_user(context.authorizer(), user.as_deref(), stamp)
                 };
                 known.map(|()| (Some(address_of(address)), user, session)).map_err(told)
             }
@@ -78,7 +78,11 @@ pub(super) fn native_vouch(
 
 /// Checks that a caller whom the gateway last authenticated as `user` may still be served. `stamp` represents the password that it
 /// presented.
-fn check_vouched_user(authorizer: Authorizer<'_>, user: Option<&str>, stamp: &[u8]) -> Result<(), Refusal> {
+fn check_impersonated_user(
+    authorizer: Authorizer<'_>,
+    user: Option<&str>,
+    stamp: &[u8],
+) -> Result<(), Refusal> {
     let is_served = match user {
         Some(name) => login_stamp(authorizer, name).is_some_and(|current| current.0 == stamp),
         None => authorizer.access.login_desk.logins.demand != Demand::Required,
@@ -158,7 +162,7 @@ fn address_of(bytes: [u8; 16]) -> IpAddr {
 
 #[cfg(test)]
 mod tests {
-    use ringmain_access::gateway_auth::{KEYS_TOPIC, Voucher};
+    use ringmain_access::gateway_auth::{ImpersonationAuth, KEYS_TOPIC};
     use ringmain_access::login::Logins;
     use ringmain_access::scram::Credentials;
     use ringmain_access::users::{Secret, User};
@@ -177,7 +181,7 @@ mod tests {
 
     /// A node that demands a login, with a gateway and one user.
     fn node() -> TestNode {
-        let logins = || Logins::new(Demand::Required, &[7; 32]).with_voucher(Voucher::new(SECRET));
+        let logins = || Logins::new(Demand::Required, &[7; 32]).with_voucher(ImpersonationAuth::new(SECRET));
         let mut node = TestNode::new(1, |host| host.with_logins(logins()));
         let kept = Credentials::of_password(Mechanism::Sha256, "pencil", b"salt".to_vec(), 4_096).unwrap();
         set(&mut node, User { is_super: true, logins: [(Mechanism::Sha256, kept)].into() });
@@ -216,12 +220,13 @@ mod tests {
             user: user.map(str::to_owned),
             has_certificate,
         });
-        let body = VouchRequest { secret: Hidden(Voucher::new(secret).proof(Some(&stamp.0))), caller };
+        let body =
+            VouchRequest { secret: Hidden(ImpersonationAuth::new(secret).proof(Some(&stamp.0))), caller };
         ask(node, connection, Api::Vouch, &body).map(|()| connection)
     }
 
     #[test]
-    fn who_is_vouched_for_is_served_as_that_user_and_from_there() {
+    fn impersonated_client_is_served_with_that_user_and_address() {
         let mut node = node();
         let connection = vouch(&mut node, SECRET, Some(Some("ann"))).unwrap();
         let client = node.shard(0).clients.connections[&connection].client().clone();
@@ -235,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_else_speaks_for_others_and_nobody_without_a_login_is_spoken_for() {
+    fn only_the_gateway_may_impersonate_and_only_users_with_a_login() {
         let mut node = node();
         assert_eq!(vouch(&mut node, [8; 32], None), Err(ErrorCode::Unsupported));
         assert_eq!(vouch(&mut node, SECRET, Some(None)), Err(ErrorCode::InvalidRequest));
@@ -258,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deleted_user_is_cut_off_and_vouched_for_no_more() {
+    fn deleted_user_is_disconnected_and_cannot_be_impersonated() {
         let mut node = node();
         let (of_ann, of_node) =
             (vouch(&mut node, SECRET, Some(Some("ann"))).unwrap(), vouch(&mut node, SECRET, None).unwrap());

@@ -4,7 +4,7 @@ use std::io;
 
 use ring::rand::{SecureRandom, SystemRandom};
 use ringmain_access::certificates::UserRules;
-use ringmain_access::gateway_auth::Voucher;
+use ringmain_access::gateway_auth::ImpersonationAuth;
 use ringmain_access::login::{Demand, Logins};
 use ringmain_metadata::catalog::Catalog;
 use ringmain_tls::Tls;
@@ -13,7 +13,7 @@ use tracing::warn;
 use super::{ServeError, Setup};
 
 /// Returns the authentication state of one shard, with its own secret. The holder of `voucher` may impersonate users.
-pub(super) fn of_shard(demand: Demand, voucher: &Voucher) -> Result<Logins, ServeError> {
+pub(super) fn of_shard(demand: Demand, voucher: &ImpersonationAuth) -> Result<Logins, ServeError> {
     Ok(Logins::new(demand, &draw()?).with_voucher(voucher.clone()))
 }
 
@@ -23,8 +23,8 @@ pub(super) fn user_rules(setup: &Setup, tls: Option<&Tls>) -> Option<UserRules> 
 }
 
 /// Generates the secret that only the node's gateway and shards share.
-pub(super) fn draw_voucher() -> Result<Voucher, ServeError> {
-    draw().map(Voucher::new)
+pub(super) fn draw_voucher() -> Result<ImpersonationAuth, ServeError> {
+    draw().map(ImpersonationAuth::new)
 }
 
 fn draw() -> Result<[u8; 32], ServeError> {

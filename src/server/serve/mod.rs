@@ -29,7 +29,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use ringmain_access::connection_permits::Seats;
-use ringmain_access::gateway_auth::Voucher;
+use ringmain_access::gateway_auth::ImpersonationAuth;
 use ringmain_access::wrong_port::ClientPorts;
 use ringmain_gateway::{Gateway, GatewayOptions, Port};
 use ringmain_node::host::mail::QUEUE_ROOM;
@@ -150,7 +150,7 @@ pub fn serve(options: &ServeOptions) -> Result<(), ServeError> {
 /// Runs a broker until a stop is requested. Calls `listening` with its addresses as soon as it listens.
 fn run(
     setup: &Setup,
-    voucher: &Voucher,
+    voucher: &ImpersonationAuth,
     stop: impl FnOnce() -> std::io::Result<StopRequests>,
     listening: impl FnOnce(Addresses, &Choice),
 ) -> Result<(), ServeError> {
@@ -197,7 +197,7 @@ struct Node {
     http_port: Option<Port>,
     http: Option<Gateway>,
     /// Authenticates the gateway to the shards.
-    voucher: Voucher,
+    voucher: ImpersonationAuth,
     /// Reserved disk space, where reserving it helps.
     reserves: Option<Reserves>,
     /// The disk size and free space reported to Kafka clients.
@@ -211,7 +211,7 @@ struct Node {
 }
 
 /// Starts a node on its own thread, so that a stop request is still received during a long recovery.
-async fn start_aside(setup: &Setup, voucher: &Voucher) -> Result<Node, ServeError> {
+async fn start_aside(setup: &Setup, voucher: &ImpersonationAuth) -> Result<Node, ServeError> {
     let (sender, started) = oneshot::channel();
     let (setup, voucher) = (setup.clone(), voucher.clone());
     let starting = move || {
@@ -229,7 +229,7 @@ async fn start_aside(setup: &Setup, voucher: &Voucher) -> Result<Node, ServeErro
     }
 }
 
-fn start(setup: &Setup, voucher: Voucher) -> Result<Node, ServeError> {
+fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> {
     let Setup { options, groups: group_settings, .. } = setup;
     let tls = setup.tls.as_ref().map(|settings| Tls::load(settings, options.node, wall_clock()));
     let tls = tls.transpose().map_err(ServeError::tls)?.map(Arc::new);
