@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use ringmain_wal::group::{EntryHead, EntryKind, Generation, LogId, Sequence};
-use ringmain_wal::replay::{Lost, Rot};
+use ringmain_wal::replay::{Corruption, Lost};
 use ringmain_wal::state::{PartitionState, Vote, Voters};
 use ringmain_wire::batch::BatchHeader;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId};
@@ -72,7 +72,7 @@ impl ReplayedBatch {
 
 /// Identifies the log in which corruption was found.
 #[derive(Clone, Copy, Debug)]
-pub struct RottenLog {
+pub struct CorruptedLog {
     /// Its generation.
     pub generation: Generation,
     /// The shard that wrote it.
@@ -205,7 +205,7 @@ impl Recovery {
     }
 
     /// Handles corrupt durable commit groups that follow the entries applied so far.
-    pub fn handle_rot(&mut self, rot: &Rot, place: RottenLog) {
+    pub fn handle_log_corruption(&mut self, rot: &Corruption, place: CorruptedLog) {
         match &rot.lost {
             Lost::Entries(heads) => {
                 for head in heads {

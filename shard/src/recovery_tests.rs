@@ -9,7 +9,7 @@ use crate::partition::producers::Newcomers;
 use crate::partition::testing::{batch, header};
 
 const PLACE_IN_LOG: LogPlace = LogPlace { generation: Generation(1), sequence: Sequence(1) };
-const PLACE: RottenLog = RottenLog { generation: Generation(1), log: LogId(1) };
+const PLACE: CorruptedLog = CorruptedLog { generation: Generation(1), log: LogId(1) };
 
 fn id(index: u32) -> PartitionId {
     PartitionId::new(TopicId([1; 16]), PartitionIndex(index))
@@ -38,8 +38,8 @@ fn append(recovery: &mut Recovery, index: u32, offset: i64) {
     );
 }
 
-fn rot(lost: Lost) -> Rot {
-    Rot { file: 0, position: 4096, first: Sequence(2), last: Sequence(2), lost }
+fn rot(lost: Lost) -> Corruption {
+    Corruption { file: 0, position: 4096, first: Sequence(2), last: Sequence(2), lost }
 }
 
 #[test]
@@ -91,12 +91,12 @@ fn a_producer_is_not_remembered_for_batches_that_were_cut_below_a_log_start() {
 }
 
 #[test]
-fn past_rot_only_what_continues_without_a_gap_is_writable() {
+fn after_corruption_only_partitions_without_a_gap_are_writable() {
     let mut recovery = Recovery::default();
     for index in 0..3 {
         append(&mut recovery, index, 0);
     }
-    recovery.handle_rot(&rot(Lost::Groups), PLACE);
+    recovery.handle_log_corruption(&rot(Lost::Groups), PLACE);
     append(&mut recovery, 0, 2); // continues: proven
     append(&mut recovery, 1, 4); // a gap: damaged
     append(&mut recovery, 3, 0); // begins at 0: proven
@@ -109,19 +109,19 @@ fn past_rot_only_what_continues_without_a_gap_is_writable() {
 }
 
 #[test]
-fn past_rot_a_state_proves_that_an_empty_partition_has_lost_nothing() {
+fn after_corruption_a_state_proves_that_an_empty_partition_lost_nothing() {
     let mut recovery = Recovery::default();
-    recovery.handle_rot(&rot(Lost::Groups), PLACE);
+    recovery.handle_log_corruption(&rot(Lost::Groups), PLACE);
     put_state(&mut recovery, 0, (0, 0), false, 3);
     assert_eq!(found(recovery), (0, 0, false));
 }
 
 #[test]
-fn rot_with_a_readable_directory_hurts_only_the_partitions_it_names() {
+fn corruption_with_a_readable_directory_affects_only_the_listed_partitions() {
     let mut recovery = Recovery::default();
     append(&mut recovery, 0, 0);
     append(&mut recovery, 1, 0);
-    recovery.handle_rot(&rot(Lost::Entries(vec![head(EntryKind::Append, 1, 2, 2)])), PLACE);
+    recovery.handle_log_corruption(&rot(Lost::Entries(vec![head(EntryKind::Append, 1, 2, 2)])), PLACE);
     append(&mut recovery, 1, 4);
     let mut recovered = recovery.finish();
     assert!(!recovered.take(id(0), LeaderEpoch(1)).is_damaged());
@@ -142,7 +142,7 @@ fn replica_reappearing_after_corruption_in_a_recycled_log_is_not_taken_for_new()
     ] {
         let mut recovery = Recovery::default();
         recovery.begin_log(true);
-        recovery.handle_rot(&rot(lost), RottenLog { log: LogId(0), ..PLACE });
+        recovery.handle_log_corruption(&rot(lost), CorruptedLog { log: LogId(0), ..PLACE });
         recovery.apply(place_at(3), &vote, Bytes::new(), 0);
         let copy = &recovery.finish().partitions[&vote.partition];
         assert!(copy.is_damaged(), "it may have voted, and held records: {copy:?}");
@@ -159,7 +159,7 @@ fn metadata_is_not_doubted_for_lost_groups_that_are_known_to_have_had_none() {
         let first = EntryHead { partition: PartitionId::METADATA, ..head(EntryKind::Append, 0, 0, 2) };
         recovery.apply(PLACE_IN_LOG, &first, batch(7, 0, 0, 2), 4096);
         recovery.begin_log(is_recycled);
-        recovery.handle_rot(&rot(Lost::Groups), RottenLog { log: LogId::METADATA, ..PLACE });
+        recovery.handle_log_corruption(&rot(Lost::Groups), CorruptedLog { log: LogId::METADATA, ..PLACE });
         recovery.handle_no_metadata(Sequence(since));
         let metadata = recovery.finish().take(PartitionId::METADATA, LeaderEpoch(0));
         assert_eq!(metadata.is_damaged(), is_doubted, "{is_recycled} {since}");
@@ -171,7 +171,7 @@ fn metadata_is_not_doubted_for_lost_groups_that_are_known_to_have_had_none() {
 fn what_a_recycled_log_has_lost_of_a_partition_is_made_good_by_batches_carried_behind_a_state() {
     let mut recovery = Recovery::default();
     recovery.begin_log(true);
-    recovery.handle_rot(&rot(Lost::Entries(vec![head(EntryKind::Append, 0, 2, 2)])), PLACE);
+    recovery.handle_log_corruption(&rot(Lost::Entries(vec![head(EntryKind::Append, 0, 2, 2)])), PLACE);
     put(&mut recovery, EntryKind::Append, 4, 3);
     put_state(&mut recovery, 0, (2, 6), false, 4);
     put(&mut recovery, EntryKind::Carried, 2, 4);
@@ -336,7 +336,7 @@ fn a_state_heals_only_when_it_reaches_as_far_as_what_was_lost() {
     for (flushed_end, expected) in [(2, (0, 2, true)), (4, (0, 6, false))] {
         let mut recovery = Recovery::default();
         put(&mut recovery, EntryKind::Append, 0, 1);
-        recovery.handle_rot(&rot(Lost::Entries(vec![head(EntryKind::Append, 0, 2, 2)])), PLACE);
+        recovery.handle_log_corruption(&rot(Lost::Entries(vec![head(EntryKind::Append, 0, 2, 2)])), PLACE);
         put_state(&mut recovery, 0, (flushed_end, 4), false, 3);
         put(&mut recovery, EntryKind::Append, 4, 4);
         assert_eq!(found(recovery), expected, "settled to {flushed_end}");
@@ -372,7 +372,7 @@ fn a_damaged_partition_has_the_files_that_a_compaction_put_in_the_place_of_other
         recovery.apply(place_at(sequence), &head(kind, 0, segment.end.get(), 0), bytes, 0);
     };
     put(&mut recovery, EntryKind::State, 1, extent(4, 0));
-    recovery.handle_rot(&rot(Lost::Entries(vec![head(EntryKind::Append, 0, 4, 2)])), PLACE);
+    recovery.handle_log_corruption(&rot(Lost::Entries(vec![head(EntryKind::Append, 0, 4, 2)])), PLACE);
     put(&mut recovery, EntryKind::CompactedState, 3, extent(4, 1));
     let partition = &recovery.finish().partitions[&id(0)];
     assert_eq!(partition.segments().extents(), [extent(4, 1)]);
@@ -392,7 +392,7 @@ fn a_partition_that_its_state_calls_damaged_stays_so() {
 fn replica_that_lost_its_first_batch_is_damaged_and_ends_there() {
     let mut recovery = Recovery::default();
     put_state(&mut recovery, 5, (4, 6), false, 1);
-    recovery.handle_rot(&rot(Lost::Entries(vec![head(EntryKind::Carried, 0, 4, 2)])), PLACE);
+    recovery.handle_log_corruption(&rot(Lost::Entries(vec![head(EntryKind::Carried, 0, 4, 2)])), PLACE);
     let mut copy = recovery.finish().take(id(0), LeaderEpoch(1));
     copy.replicate();
     copy.lead(LeaderEpoch(2));
@@ -418,7 +418,7 @@ fn what_is_left_of_a_damaged_partition_goes_on_although_a_crash_came_before_all_
     let mut recovery = Recovery::default();
     put(&mut recovery, EntryKind::Append, 0, 1);
     put(&mut recovery, EntryKind::Append, 2, 1);
-    recovery.handle_rot(&rot(Lost::Entries(vec![head(EntryKind::Append, 0, 4, 2)])), PLACE);
+    recovery.handle_log_corruption(&rot(Lost::Entries(vec![head(EntryKind::Append, 0, 4, 2)])), PLACE);
     recovery.apply(place_at(3), &head(EntryKind::Restart, 0, 0, 0), state(0, (0, 4), false), 0);
     put(&mut recovery, EntryKind::Carried, 0, 3);
     put(&mut recovery, EntryKind::Append, 4, 4);

@@ -26,7 +26,7 @@ impl Replicas {
     ///
     /// A replica that cannot lead sends the request as if its log were empty, so that others stand. It may have been the leader before its
     /// node restarted or its shard paused, and its followers would otherwise wait for it as long as the node is reachable.
-    pub(super) fn canvass(&mut self, now: Mono, id: PartitionId, store: &mut Store) {
+    pub(super) fn start_pre_vote(&mut self, now: Mono, id: PartitionId, store: &mut Store) {
         if self.is_leader(id) {
             return;
         }
@@ -49,7 +49,7 @@ impl Replicas {
         if can_lead {
             copy.role = Role::Canvassing { willing };
         }
-        copy.canvassed += 1;
+        copy.pre_votes_started += 1;
         // An election without a reachable majority takes no slot.
         let is_reachable = |voter: &&ReplicaId| voter.node == me.node || self.is_heard(voter.node);
         if voters.0.iter().filter(is_reachable).count() * 2 > voters.0.len() {
@@ -318,7 +318,7 @@ impl Replicas {
         if store.begin_epoch(id, copy.epoch, voters, true).is_err() {
             return;
         }
-        (copy.tries, copy.canvassed) = (0, 0);
+        (copy.tries, copy.pre_votes_started) = (0, 0);
         copy.has_gone_on = true;
         copy.note_elected(before.epoch);
         copy.role = Role::Leader(leading);

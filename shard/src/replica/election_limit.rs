@@ -59,9 +59,10 @@ impl Replicas {
     /// Resets the backoff of leaderless replicas when a peer becomes reachable, since they may have been waiting for it.
     pub(super) fn wake_leaderless_replicas(&mut self, now: Mono) {
         let is_orphan = |copy: &Copy| !matches!(copy.role, Role::Leader(_)) && copy.leader().is_none();
-        let waiting = self.copies.iter_mut().filter(|(_, copy)| copy.canvassed > 0 && is_orphan(copy));
+        let waiting =
+            self.copies.iter_mut().filter(|(_, copy)| copy.pre_votes_started > 0 && is_orphan(copy));
         let waiting = waiting.map(|(&id, copy)| {
-            copy.canvassed = 0;
+            copy.pre_votes_started = 0;
             id
         });
         for id in waiting.collect::<Vec<_>>() {

@@ -222,7 +222,7 @@ impl Replicas {
         self.observe(now, id, epoch, store);
         let Some(copy) = self.copies.get_mut(&id) else { return };
         assert!(!matches!(copy.role, Role::Leader(_)), "epoch {epoch} of {id} has two leaders");
-        (copy.tries, copy.canvassed) = (0, 0);
+        (copy.tries, copy.pre_votes_started) = (0, 0);
         copy.heirs = None;
         copy.note_leader(peer.node, epoch, LeaderEpoch(epoch.get().saturating_sub(1)));
         self.elections.end(id);

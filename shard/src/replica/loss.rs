@@ -83,7 +83,7 @@ impl Replicas {
         (copy.heirs, copy.ahead) = (Some(heirs), Position::default());
         // Discard the votes so far, which were given in an epoch that lost replicas may also have used.
         copy.role = Role::Canvassing { willing: BTreeSet::new() };
-        copy.canvassed = 0;
+        copy.pre_votes_started = 0;
         self.arm_for_retry(now, id);
         true
     }

@@ -408,14 +408,14 @@ impl Replicas {
         let metadata = self.copies.get(&PartitionId::METADATA).and_then(|copy| copy.stands_at);
         if metadata.is_some_and(|due| due <= now) {
             self.disarm(PartitionId::METADATA);
-            self.canvass(now, PartitionId::METADATA, store);
+            self.start_pre_vote(now, PartitionId::METADATA, store);
         }
         while let Some(&(due, id)) = self.timers.first()
             && due <= now
             && self.elections.has_room_for(id)
         {
             self.disarm(id);
-            self.canvass(now, id, store);
+            self.start_pre_vote(now, id, store);
         }
     }
 
@@ -577,7 +577,8 @@ impl Replicas {
         self.random ^= self.random << 17;
         let more_ns = self.random % u64::try_from(RETRY_AFTER.as_nanos()).unwrap_or(1);
         // Back off, because votes may take longer than that to become durable on a slow disk.
-        let tries = |copy: &Copy| copy.tries.saturating_sub(1).max(copy.canvassed.saturating_sub(2)).min(5);
+        let tries =
+            |copy: &Copy| copy.tries.saturating_sub(1).max(copy.pre_votes_started.saturating_sub(2)).min(5);
         let tries = self.copies.get(&id).map_or(0, tries);
         self.arm(id, now + RETRY_AFTER * (1 << tries) + Duration::from_nanos(more_ns));
     }

@@ -45,7 +45,7 @@ pub(super) struct Copy {
     /// The number of elections it has stood in since there was a leader.
     pub(super) tries: u32,
     /// The number of pre-votes it has started since there was a leader.
-    pub(super) canvassed: u32,
+    pub(super) pre_votes_started: u32,
     /// When it stands for election unless it hears from a leader first.
     pub(super) stands_at: Option<Mono>,
 }
@@ -105,7 +105,7 @@ impl Copy {
             ahead: Position::default(),
             damaged: BTreeMap::new(),
             tries: 0,
-            canvassed: 0,
+            pre_votes_started: 0,
             stands_at: None,
         }
     }

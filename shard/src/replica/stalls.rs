@@ -32,7 +32,7 @@ impl Replicas {
             let stands = |copy: &Copy| matches!(copy.role, Role::Canvassing { .. } | Role::Candidate { .. });
             let standing = self.copies.iter().filter(|(_, copy)| stands(copy));
             for id in standing.map(|(&id, _)| id).collect::<Vec<PartitionId>>() {
-                self.canvass(now, id, store);
+                self.start_pre_vote(now, id, store);
             }
         }
         let led = self.copies.iter().filter(|(_, copy)| matches!(copy.role, Role::Leader(_)));

@@ -450,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_that_rotted_is_named_and_those_behind_it_are_printed() {
+    fn corrupt_batch_is_named_and_later_ones_are_printed() {
         let (mut bytes, starts) = segment(&[3, 2, 1]);
         bytes[starts[1] + 70] ^= 1;
         let (lines, damage) = printed(&bytes, Format::Text);

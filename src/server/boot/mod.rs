@@ -23,7 +23,7 @@ use ringmain_shard::recovery::Recovered;
 use ringmain_wal::checkpoint::{CheckpointError, LogExtent};
 use ringmain_wal::group::{Generation, LogId, LogSalt};
 use ringmain_wal::names::log_file_name;
-use ringmain_wal::replay::{Cut, Mended, ReplayError, Rot};
+use ringmain_wal::replay::{Corruption, Cut, Mended, ReplayError};
 use ringmain_wal::superblock::Superblock;
 use ringmain_wire::batch::{BatchError, RecordReader};
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, TimestampMs};
@@ -108,7 +108,7 @@ pub struct BootReport {
     /// Torn tails that were truncated, by log.
     pub cuts: Vec<(LogName, Cut)>,
     /// Corruption of durable data, by log.
-    pub rot: Vec<(LogName, Rot)>,
+    pub rot: Vec<(LogName, Corruption)>,
     /// Group headers in which a single flipped bit was corrected, by log. No data is lost.
     pub mended: Vec<(LogName, Mended)>,
     /// Whether boot flushed during replay because memory was short.

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::{Range, RangeInclusive};
 
 use ringmain_shard::partition::tail::LogPlace;
-use ringmain_shard::recovery::{Recovered, Recovery, RottenLog};
+use ringmain_shard::recovery::{CorruptedLog, Recovered, Recovery};
 use ringmain_shard::store::LOG_DIRECTORY;
 use ringmain_wal::checkpoint::Checkpoint;
 use ringmain_wal::group::{EntryHead, EntryKind, Generation, LogId, Sequence, group_bytes};
 use ringmain_wal::names::{is_spare_file_name, log_file_name, parse_log_file_name};
 use ringmain_wal::replay::{
-    LogSource, Lost, ReadFailed, Replay, ReplayConfig, ReplayReport, ReplayedGroup, Rot,
+    Corruption, LogSource, Lost, ReadFailed, Replay, ReplayConfig, ReplayReport, ReplayedGroup,
 };
 use ringmain_wal::superblock::Superblock;
 use ringmain_wire::ids::{Offset, PartitionId};
@@ -111,7 +111,7 @@ pub(super) fn replay_logs(
         let Some(files) = found.get(&(generation, log)) else {
             // A previous run wrote this log, and it has since disappeared.
             missing.push((generation, log));
-            let rot = Rot {
+            let rot = Corruption {
                 file: 0,
                 position: 0,
                 first: Sequence(1),
@@ -120,7 +120,7 @@ pub(super) fn replay_logs(
             };
             // A missing log names no partition, regardless of the log before it.
             recovery.begin_log(false);
-            recovery.handle_rot(&rot, RottenLog { generation, log });
+            recovery.handle_log_corruption(&rot, CorruptedLog { generation, log });
             report.rot.push((name, rot));
             continue;
         };
@@ -168,16 +168,18 @@ fn replay_log(
     let failed = |error| BootError::Replay { generation, log, first_file: *files.start(), error };
     recovery.begin_log(*files.start() > 0);
     let (mut floor, mut batches, mut bytes) = (0, 0, 0);
-    let (mut rot_told, mut has_metadata) = (0, false);
+    let (mut corruption_reported, mut has_metadata) = (0, false);
     let mut newest = VecDeque::new();
     loop {
         let mut source = LogFiles { directory, generation, log };
         let group = replay.next_group(&mut source).map_err(failed)?;
-        let rot = &replay.rot()[rot_told..];
-        rot_told = replay.rot().len();
+        let rot = &replay.rot()[corruption_reported..];
+        corruption_reported = replay.rot().len();
         // Lost groups precede this group; lost entries belong to it.
         let (groups, entries): (Vec<_>, Vec<_>) = rot.iter().partition(|rot| rot.lost == Lost::Groups);
-        groups.into_iter().for_each(|rot| recovery.handle_rot(rot, RottenLog { generation, log }));
+        groups
+            .into_iter()
+            .for_each(|rot| recovery.handle_log_corruption(rot, CorruptedLog { generation, log }));
         let Some(group) = &group else {
             break;
         };
@@ -200,7 +202,9 @@ fn replay_log(
                 floor = head.offset.get();
             }
         }
-        entries.into_iter().for_each(|rot| recovery.handle_rot(rot, RottenLog { generation, log }));
+        entries
+            .into_iter()
+            .for_each(|rot| recovery.handle_log_corruption(rot, CorruptedLog { generation, log }));
     }
     let mut report = replay.finish();
     newest.retain(|(sequence, _)| *sequence > report.durable_upto);
@@ -212,8 +216,9 @@ fn replay_log(
     if i64::from(*files.start()) > floor && !may_lack_floor {
         // Files that the log says are needed are gone.
         let file = u32::try_from(floor).unwrap_or(0);
-        let lost = Rot { file, position: 0, first: Sequence(1), last: Sequence(1), lost: Lost::Groups };
-        recovery.handle_rot(&lost, RottenLog { generation, log });
+        let lost =
+            Corruption { file, position: 0, first: Sequence(1), last: Sequence(1), lost: Lost::Groups };
+        recovery.handle_log_corruption(&lost, CorruptedLog { generation, log });
         report.rot.push(lost);
     }
     Ok(ReplayedLog { generation, log, files: files.clone(), report, batches, bytes, past_mark })

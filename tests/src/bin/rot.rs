@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand, ValueEnum};
 use ringmain_tests::broker::{self, BrokerOptions};
-use ringmain_tests::rot::{self, RotOptions};
+use ringmain_tests::rot::{self, CorruptionOptions};
 use tracing_subscriber::filter::LevelFilter;
 
 /// Flips bits in a real data directory and checks that each flip is reported or harmless.
@@ -56,7 +56,7 @@ fn main() -> ExitCode {
 
 fn run(arguments: Arguments) -> ExitCode {
     let Arguments { flips, brokers, seed, dir: directory, format, .. } = arguments;
-    match rot::run(&RotOptions { flips, brokers, seed, directory }) {
+    match rot::run(&CorruptionOptions { flips, brokers, seed, directory }) {
         Ok(report) if format == Format::Json => println!("{}", report.to_json()),
         Ok(report) => println!("{report}"),
         Err(error) => {

@@ -10,7 +10,7 @@ use crate::crash::session::SessionError;
 
 /// Why a run failed.
 #[derive(Debug)]
-pub enum RotError {
+pub enum CorruptionError {
     /// A bit rotted, and what it did was not told, or was worse than told.
     Violation {
         /// The bit.
@@ -26,7 +26,7 @@ pub enum RotError {
     Run(CrashError),
 }
 
-impl RotError {
+impl CorruptionError {
     pub(crate) fn io(during: &'static str) -> impl FnOnce(io::Error) -> Self {
         move |error| Self::Run(CrashError::Io { during, error })
     }
@@ -40,25 +40,25 @@ impl RotError {
     }
 }
 
-impl From<CrashError> for RotError {
+impl From<CrashError> for CorruptionError {
     fn from(error: CrashError) -> Self {
         Self::Run(error)
     }
 }
 
-impl From<BrokerError> for RotError {
+impl From<BrokerError> for CorruptionError {
     fn from(error: BrokerError) -> Self {
         Self::Run(error.into())
     }
 }
 
-impl From<SessionError> for RotError {
+impl From<SessionError> for CorruptionError {
     fn from(error: SessionError) -> Self {
         Self::Run(error.into())
     }
 }
 
-impl fmt::Display for RotError {
+impl fmt::Display for CorruptionError {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Violation { flip, what } => write!(out, "VIOLATION: {flip}: {what}"),
@@ -69,4 +69,4 @@ impl fmt::Display for RotError {
     }
 }
 
-impl core::error::Error for RotError {}
+impl core::error::Error for CorruptionError {}

@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use super::error::RotError;
+use super::error::CorruptionError;
 use crate::crash::dice::Dice;
 
 /// Blocks that are zero are left out of copies.
@@ -63,10 +63,10 @@ pub(super) struct Rotten {
 
 impl DataFiles {
     /// Those in `root`.
-    pub(super) fn of(root: &Path) -> Result<Self, RotError> {
+    pub(super) fn of(root: &Path) -> Result<Self, CorruptionError> {
         let mut files = Vec::new();
-        for (path, kind) in list(root).map_err(RotError::io("listing the data directory"))? {
-            let bytes = fs::read(root.join(&path)).map_err(RotError::io("reading a file"))?;
+        for (path, kind) in list(root).map_err(CorruptionError::io("listing the data directory"))? {
+            let bytes = fs::read(root.join(&path)).map_err(CorruptionError::io("reading a file"))?;
             let stretches = (0_u64..).step_by(STRETCH_BYTES).zip(bytes.chunks_exact(STRETCH_BYTES));
             let is_written = |stretch: &[u8]| stretch.iter().any(|&byte| byte != 0);
             let written =
@@ -77,7 +77,9 @@ impl DataFiles {
         files.sort_by(|a, b| a.path.cmp(&b.path));
         for kind in KINDS {
             if !files.iter().any(|file| file.kind == kind && !file.written.is_empty()) {
-                return Err(RotError::ProvesTooLittle(format!("there is no {kind} with anything in it")));
+                return Err(CorruptionError::ProvesTooLittle(format!(
+                    "there is no {kind} with anything in it"
+                )));
             }
         }
         Ok(Self(files))
@@ -113,7 +115,7 @@ impl DataFiles {
 
 impl Flip {
     /// Lets it rot.
-    pub(super) fn apply(&self, root: &Path) -> Result<Rotten, RotError> {
+    pub(super) fn apply(&self, root: &Path) -> Result<Rotten, CorruptionError> {
         let flip = || {
             let file = OpenOptions::new().read(true).write(true).open(root.join(&self.path))?;
             let mut byte = [0];
@@ -121,20 +123,20 @@ impl Flip {
             file.write_all_at(&[byte[0] ^ 1 << self.bit], self.position)?;
             Ok(Rotten { file, position: self.position, before: byte[0] })
         };
-        flip().map_err(RotError::io("flipping a bit"))
+        flip().map_err(CorruptionError::io("flipping a bit"))
     }
 }
 
 impl Rotten {
     /// As it was before.
-    pub(super) fn restore(self) -> Result<(), RotError> {
+    pub(super) fn restore(self) -> Result<(), CorruptionError> {
         let restored = self.file.write_all_at(&[self.before], self.position);
-        restored.map_err(RotError::io("flipping a bit back"))
+        restored.map_err(CorruptionError::io("flipping a bit back"))
     }
 }
 
 /// Copies a data directory, blocks of zeroes aside: they are holes in the copy.
-pub(super) fn copy_directory(from: &Path, to: &Path) -> Result<(), RotError> {
+pub(super) fn copy_directory(from: &Path, to: &Path) -> Result<(), CorruptionError> {
     let copy = || -> io::Result<()> {
         for directory in ["logs", "partitions"] {
             fs::create_dir_all(to.join(directory))?;
@@ -155,7 +157,7 @@ pub(super) fn copy_directory(from: &Path, to: &Path) -> Result<(), RotError> {
         }
         Ok(())
     };
-    copy().map_err(RotError::io("copying the data directory"))
+    copy().map_err(CorruptionError::io("copying the data directory"))
 }
 
 /// All files but the lock.

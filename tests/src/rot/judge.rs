@@ -16,7 +16,7 @@ use ringmain_wal::state::PartitionState;
 use ringmain_wire::batch::Batches;
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, PartitionIndex, TimestampMs};
 
-use super::error::RotError;
+use super::error::CorruptionError;
 use super::files::{FileKind, Flip};
 use super::make::SHARDS;
 use super::overlay::Overlay;
@@ -63,17 +63,18 @@ struct Started {
 
 impl Judge {
     /// Of the directory `root`, which nothing has happened to yet and which must be sound.
-    pub(super) fn of(root: &Path, written: &Written) -> Result<Self, RotError> {
+    pub(super) fn of(root: &Path, written: &Written) -> Result<Self, CorruptionError> {
         let findings = look_through(root)?;
         if !findings.is_empty() {
-            return Err(RotError::Unsound(format!("{findings:?}")));
+            return Err(CorruptionError::Unsound(format!("{findings:?}")));
         }
-        let before = start(root, written).map_err(RotError::Unsound)?.map_err(RotError::Unsound)?;
+        let before =
+            start(root, written).map_err(CorruptionError::Unsound)?.map_err(CorruptionError::Unsound)?;
         if before.records != written.records() {
             let what = format!("{} of {} records are served", before.records, written.records());
-            return Err(RotError::Unsound(what));
+            return Err(CorruptionError::Unsound(what));
         }
-        let counted_bytes = count_bytes(root, &before).map_err(RotError::io("reading an index"))?;
+        let counted_bytes = count_bytes(root, &before).map_err(CorruptionError::io("reading an index"))?;
         Ok(Self { root: root.to_owned(), written: written.clone(), before, counted_bytes })
     }
 
@@ -84,8 +85,8 @@ impl Judge {
     }
 
     /// What became of the bit that has been flipped.
-    pub(super) fn judge(&self, flip: &Flip) -> Result<Outcome, RotError> {
-        let violation = |what: String| RotError::Violation { flip: flip.to_string(), what };
+    pub(super) fn judge(&self, flip: &Flip) -> Result<Outcome, CorruptionError> {
+        let violation = |what: String| CorruptionError::Violation { flip: flip.to_string(), what };
         let findings = look_through(&self.root)?;
         let is_place = |finding: &&Finding| {
             finding.path == flip.path && finding.position.is_none_or(|position| position <= flip.position)
@@ -137,18 +138,20 @@ impl Judge {
     }
 
     /// All batches of topics that lie in segments.
-    pub(super) fn segment_batches(&self) -> Result<Vec<SegmentBatch>, RotError> {
+    pub(super) fn segment_batches(&self) -> Result<Vec<SegmentBatch>, CorruptionError> {
         let mut batches = Vec::new();
         for (id, state) in &self.before.states {
             let Some(topic) = self.before.catalog.topic_of(*id) else { continue };
             let partition =
-                find_partition(&self.written, &topic.name, id.index).map_err(RotError::Unsound)?;
+                find_partition(&self.written, &topic.name, id.index).map_err(CorruptionError::Unsound)?;
             for extent in &state.segments {
                 let path = segment_file_name(*id, extent.name());
-                let bytes = fs::read(self.root.join(&path)).map_err(RotError::io("reading a segment"))?;
+                let bytes =
+                    fs::read(self.root.join(&path)).map_err(CorruptionError::io("reading a segment"))?;
                 let mut position = 0;
                 for batch in Batches::new(&bytes[..usize::try_from(extent.bytes).unwrap_or(usize::MAX)]) {
-                    let (header, batch) = batch.map_err(|error| RotError::Unsound(error.to_string()))?;
+                    let (header, batch) =
+                        batch.map_err(|error| CorruptionError::Unsound(error.to_string()))?;
                     let range = position..position + batch.len() as u64;
                     position = range.end;
                     batches.push(SegmentBatch {
@@ -175,15 +178,15 @@ pub(super) struct SegmentBatch {
     pub(super) base: Offset,
 }
 
-fn look_through(root: &Path) -> Result<Vec<Finding>, RotError> {
+fn look_through(root: &Path) -> Result<Vec<Finding>, CorruptionError> {
     let mut directory = StoppedDirectory::lock(root)
-        .map_err(|error| RotError::Unsound(format!("it cannot be read: {error:?}")))?;
+        .map_err(|error| CorruptionError::Unsound(format!("it cannot be read: {error:?}")))?;
     let mut findings = Vec::new();
     let verified = verify(&mut directory, &mut |finding| {
         findings.push(finding);
         Ok(())
     });
-    verified.map_err(|_| RotError::Unsound("a look through it was stopped".to_owned()))?;
+    verified.map_err(|_| CorruptionError::Unsound("a look through it was stopped".to_owned()))?;
     Ok(findings)
 }
 

@@ -10,7 +10,7 @@ use ringmain_client::{ClientConfig, ClientError, ProduceRecord, ProducerConfig};
 use ringmain_wire::ids::PartitionIndex;
 use ringmain_wire::native::messages::{ConfigEntry, CreateTopicRequest};
 
-use super::error::RotError;
+use super::error::CorruptionError;
 use super::files::{FileKind, list};
 use super::reader::Reader;
 use super::served::read_partition;
@@ -27,7 +27,7 @@ const BATCH_BYTES: usize = 8 * 1024;
 const WRITTEN_WITHIN: Duration = Duration::from_secs(60);
 
 /// Makes it, and says what was acknowledged.
-pub(super) fn make_directory(data_dir: &Path, log: &Path) -> Result<Written, RotError> {
+pub(super) fn make_directory(data_dir: &Path, log: &Path) -> Result<Written, CorruptionError> {
     let mut written = Written::default();
     for topic in TOPICS {
         let partition = |index| WrittenPartition { topic: *topic, index: PartitionIndex(index), records: 0 };
@@ -39,7 +39,7 @@ pub(super) fn make_directory(data_dir: &Path, log: &Path) -> Result<Written, Rot
         let sealed = missing_indexes(data_dir)?;
         let broker = Broker::start(&options, log)?;
         produce(&native.to_string(), start, &mut written)
-            .map_err(|error| RotError::Unsound(format!("a producer was told: {error}")))?;
+            .map_err(|error| CorruptionError::Unsound(format!("a producer was told: {error}")))?;
         if start + 1 == STARTS {
             let mut reader = Reader::connect(native)?;
             for partition in &written.partitions {
@@ -55,12 +55,12 @@ pub(super) fn make_directory(data_dir: &Path, log: &Path) -> Result<Written, Rot
 
 /// Where index files belong that are not there. A segment of a former start grows no more: once it has been read from
 /// anywhere but its start, it gets its own, unless it is small.
-fn missing_indexes(data_dir: &Path) -> Result<Vec<PathBuf>, RotError> {
+fn missing_indexes(data_dir: &Path) -> Result<Vec<PathBuf>, CorruptionError> {
     const SMALL_BYTES: u64 = 300 << 10;
     if !data_dir.exists() {
         return Ok(Vec::new());
     }
-    let files = list(data_dir).map_err(RotError::io("listing the data directory"))?;
+    let files = list(data_dir).map_err(CorruptionError::io("listing the data directory"))?;
     let segments = files.into_iter().filter(|(_, kind)| *kind == FileKind::Segment);
     let segments = segments.map(|(path, _)| data_dir.join(path));
     let large = segments.filter(|path| fs::metadata(path).is_ok_and(|metadata| metadata.len() > SMALL_BYTES));
@@ -68,12 +68,15 @@ fn missing_indexes(data_dir: &Path) -> Result<Vec<PathBuf>, RotError> {
 }
 
 /// Waits until no file is named that is not there yet.
-pub(super) fn await_files(broker: &Broker, missing: impl Fn() -> Option<String>) -> Result<(), RotError> {
+pub(super) fn await_files(
+    broker: &Broker,
+    missing: impl Fn() -> Option<String>,
+) -> Result<(), CorruptionError> {
     const LOOK_EVERY: Duration = Duration::from_millis(20);
     let began = Stopwatch::start();
     while let Some(missing) = missing() {
         if began.left_of(WRITTEN_WITHIN).is_none() {
-            return Err(RotError::ProvesTooLittle(format!("{missing} is not written")));
+            return Err(CorruptionError::ProvesTooLittle(format!("{missing} is not written")));
         }
         broker.run_for(LOOK_EVERY)?;
     }

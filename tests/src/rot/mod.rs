@@ -26,21 +26,21 @@ use std::path::{Path, PathBuf};
 use crate::crash::clock::Stopwatch;
 use crate::crash::dice::Dice;
 use crate::crash::place;
-use error::RotError;
+use error::CorruptionError;
 use files::{DataFiles, Flip, KINDS, copy_directory};
 use judge::Judge;
 use make::make_directory;
 use served::serve_and_read;
 use sweep::Sweep;
 
-pub use report::RotReport;
+pub use report::CorruptionReport;
 
 /// Of so many batches in segments one is asked for with a rotten bit.
 const SWEPT_ONE_IN: u64 = 4;
 
 /// What a run does.
 #[derive(Clone, Debug)]
-pub struct RotOptions {
+pub struct CorruptionOptions {
     /// Bits flipped, one at a time.
     pub flips: u64,
     /// For so many of them a broker is started.
@@ -55,19 +55,19 @@ pub struct RotOptions {
 ///
 /// # Errors
 /// When a bit rotted unnoticed, when the run proved too little, or when it could not go on. The data stays then.
-pub fn run(options: &RotOptions) -> Result<RotReport, RotError> {
+pub fn run(options: &CorruptionOptions) -> Result<CorruptionReport, CorruptionError> {
     let name = format!("rot-{}-{}", options.seed, std::process::id());
     let directory = place::make_directory(options.directory.as_deref(), &name)?;
     eprintln!("seed {}, data in {}", options.seed, directory.display());
     let report = rot(options, &directory)?;
     report.check_proof()?;
     if options.directory.is_none() {
-        fs::remove_dir_all(&directory).map_err(RotError::io("removing the run's directory"))?;
+        fs::remove_dir_all(&directory).map_err(CorruptionError::io("removing the run's directory"))?;
     }
     Ok(report)
 }
 
-fn rot(options: &RotOptions, directory: &Path) -> Result<RotReport, RotError> {
+fn rot(options: &CorruptionOptions, directory: &Path) -> Result<CorruptionReport, CorruptionError> {
     let started = Stopwatch::start();
     let made = directory.join("made");
     let written = make_directory(&made, &directory.join("making.log"))?;
@@ -75,7 +75,7 @@ fn rot(options: &RotOptions, directory: &Path) -> Result<RotReport, RotError> {
     copy_directory(&made, &work)?;
     let files = DataFiles::of(&work)?;
     let judge = Judge::of(&work, &written)?;
-    let mut report = RotReport::new(options, &written, &files);
+    let mut report = CorruptionReport::new(options, &written, &files);
     let mut dice = Dice::new(options.seed, 0);
     let mut kinds = KINDS.iter().cycle().peekable();
     for number in 0..options.flips {
@@ -109,14 +109,14 @@ fn serve_flip(
     directory: &Path,
     flip: &Flip,
     written: &workload::Written,
-) -> Result<served::Served, RotError> {
+) -> Result<served::Served, CorruptionError> {
     let copy = directory.join("served");
     copy_directory(made, &copy)?;
     // It stays rotten.
     drop(flip.apply(&copy)?);
     let log = directory.join("served.log");
-    fs::write(&log, []).map_err(RotError::io("emptying the broker's log"))?;
+    fs::write(&log, []).map_err(CorruptionError::io("emptying the broker's log"))?;
     let served = serve_and_read(&copy, &log, written).map_err(|error| error.after(flip))?;
-    fs::remove_dir_all(&copy).map_err(RotError::io("removing a copy"))?;
+    fs::remove_dir_all(&copy).map_err(CorruptionError::io("removing a copy"))?;
     Ok(served)
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use ringmain::boot::directory::{Directory, DirectoryError, ReadDirectory};
 use ringmain::boot::disk::StoppedDirectory;
 
-use super::error::RotError;
+use super::error::CorruptionError;
 
 const BLOCK_BYTES: u64 = 4096;
 
@@ -22,9 +22,9 @@ pub(crate) struct Overlay {
 
 impl Overlay {
     /// Over the directory `root`.
-    pub(crate) fn over(root: &Path) -> Result<Self, RotError> {
+    pub(crate) fn over(root: &Path) -> Result<Self, CorruptionError> {
         let below = StoppedDirectory::lock(root)
-            .map_err(|error| RotError::Unsound(format!("it cannot be read: {error:?}")))?;
+            .map_err(|error| CorruptionError::Unsound(format!("it cannot be read: {error:?}")))?;
         Ok(Self { below, sizes: BTreeMap::new(), blocks: BTreeMap::new() })
     }
 }

@@ -12,7 +12,7 @@ use ringmain_wire::native::messages::{
     MetadataRequest, MetadataResponse, TIMESTAMP_END, TIMESTAMP_START, TopicMetadata,
 };
 
-use super::error::RotError;
+use super::error::CorruptionError;
 use super::stored::{Content, read_batch};
 use crate::crash::session::{Session, SessionError};
 
@@ -28,7 +28,7 @@ pub(crate) struct Reader {
 
 impl Reader {
     /// Of the broker at that address.
-    pub(crate) fn connect(address: SocketAddr) -> Result<Self, RotError> {
+    pub(crate) fn connect(address: SocketAddr) -> Result<Self, CorruptionError> {
         let (mut session, greeting) = Session::connect(address)?;
         let (metadata, _): (MetadataResponse, _) =
             session.request(Api::Metadata, &MetadataRequest { topics: None })?;
@@ -41,13 +41,14 @@ impl Reader {
         &mut self,
         topic: &str,
         index: PartitionIndex,
-    ) -> Result<PartitionReader<'_>, RotError> {
+    ) -> Result<PartitionReader<'_>, CorruptionError> {
         let name = format!("{topic}-{index}");
         let found = self.topics.iter().find(|found| found.name == topic).and_then(|topic| {
             let partition = topic.partitions.iter().find(|partition| partition.index == index)?;
             Some((topic.id, partition.shard, partition.damaged))
         });
-        let (topic, shard, damaged) = found.ok_or_else(|| RotError::Unsound(format!("{name} is gone")))?;
+        let (topic, shard, damaged) =
+            found.ok_or_else(|| CorruptionError::Unsound(format!("{name} is gone")))?;
         let session = match self.sessions.entry(shard) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {
@@ -73,11 +74,11 @@ pub(crate) struct PartitionReader<'a> {
 
 impl PartitionReader<'_> {
     /// Its log start and its end.
-    pub(crate) fn ends(&mut self) -> Result<(Offset, Offset), RotError> {
+    pub(crate) fn ends(&mut self) -> Result<(Offset, Offset), CorruptionError> {
         Ok((self.list(TIMESTAMP_START)?, self.list(TIMESTAMP_END)?))
     }
 
-    fn list(&mut self, timestamp: TimestampMs) -> Result<Offset, RotError> {
+    fn list(&mut self, timestamp: TimestampMs) -> Result<Offset, CorruptionError> {
         let part = ListOffsetsPart { topic: self.topic, partition: self.index, timestamp };
         let request = ListOffsetsRequest { parts: vec![part] };
         let (listed, _): (ListOffsetsResponse, _) = self.session.request(Api::ListOffsets, &request)?;
@@ -92,7 +93,7 @@ impl PartitionReader<'_> {
     pub(crate) fn fetch(
         &mut self,
         take: &mut dyn FnMut(Offset, Content) -> Result<(), String>,
-    ) -> Result<bool, RotError> {
+    ) -> Result<bool, CorruptionError> {
         let part = FetchPart {
             topic: self.topic,
             partition: self.index,
@@ -108,7 +109,7 @@ impl PartitionReader<'_> {
         }
         let before = self.next;
         let unreadable =
-            |error| RotError::Unsound(format!("{} serves what cannot be read: {error}", self.name));
+            |error| CorruptionError::Unsound(format!("{} serves what cannot be read: {error}", self.name));
         for batch in Batches::new(&payload) {
             let (_, bytes) = batch.map_err(unreadable)?;
             check(bytes).map_err(unreadable)?;
@@ -116,11 +117,11 @@ impl PartitionReader<'_> {
                 if offset == self.next {
                     self.next = offset.plus(1);
                 }
-                take(offset, content).map_err(RotError::Unsound)?;
+                take(offset, content).map_err(CorruptionError::Unsound)?;
             }
         }
         if self.next == before {
-            return Err(RotError::Unsound(format!("{} gives nothing at {before}", self.name)));
+            return Err(CorruptionError::Unsound(format!("{} gives nothing at {before}", self.name)));
         }
         Ok(true)
     }

@@ -4,8 +4,8 @@ use core::fmt;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::RotOptions;
-use super::error::RotError;
+use super::CorruptionOptions;
+use super::error::CorruptionError;
 use super::files::{DataFiles, FileKind, KINDS};
 use super::judge::{OUTCOMES, Outcome};
 use super::served::Served;
@@ -19,8 +19,8 @@ const SWEEPS_ENOUGH: u64 = 50;
 
 /// How many bits of which files became what.
 #[derive(Debug)]
-pub struct RotReport {
-    options: RotOptions,
+pub struct CorruptionReport {
+    options: CorruptionOptions,
     records: u64,
     partitions: u64,
     /// Files of each kind, and their bytes.
@@ -34,8 +34,8 @@ pub struct RotReport {
     elapsed: Duration,
 }
 
-impl RotReport {
-    pub(super) fn new(options: &RotOptions, written: &Written, files: &DataFiles) -> Self {
+impl CorruptionReport {
+    pub(super) fn new(options: &CorruptionOptions, written: &Written, files: &DataFiles) -> Self {
         Self {
             options: options.clone(),
             records: written.records(),
@@ -76,12 +76,12 @@ impl RotReport {
     }
 
     /// Whether enough was hit to prove something.
-    pub(super) fn check_proof(&self) -> Result<(), RotError> {
+    pub(super) fn check_proof(&self) -> Result<(), CorruptionError> {
         if self.options.flips < PROVES_SOMETHING {
             return Ok(());
         }
         let told = |kind| OUTCOMES[1..].iter().map(|&outcome| self.flips(kind, outcome)).sum::<u64>();
-        let too_little = |what: &str| Err(RotError::ProvesTooLittle(what.to_owned()));
+        let too_little = |what: &str| Err(CorruptionError::ProvesTooLittle(what.to_owned()));
         if let Some(kind) = KINDS.into_iter().find(|kind| told(*kind) == 0) {
             return too_little(&format!("no bit of a {kind} was told"));
         }
@@ -132,7 +132,7 @@ const fn name(outcome: Outcome) -> &'static str {
     }
 }
 
-impl fmt::Display for RotReport {
+impl fmt::Display for CorruptionReport {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             out,

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use ringmain_wire::ids::Offset;
 
-use super::error::RotError;
+use super::error::CorruptionError;
 use super::judge::Outcome;
 use super::make::SHARDS;
 use super::reader::Reader;
@@ -31,7 +31,7 @@ pub(super) enum Served {
 
 impl Served {
     /// Whether that is what was found without a broker.
-    pub(super) fn check(self, outcome: Outcome) -> Result<(), RotError> {
+    pub(super) fn check(self, outcome: Outcome) -> Result<(), CorruptionError> {
         let expected = match outcome {
             Outcome::MeansNothing | Outcome::ToldAllServed => Self::All,
             Outcome::ToldPartRefused => Self::Part,
@@ -40,12 +40,16 @@ impl Served {
         if self == expected {
             return Ok(());
         }
-        Err(RotError::Unsound(format!("a broker serves {self:?} where {expected:?} was expected")))
+        Err(CorruptionError::Unsound(format!("a broker serves {self:?} where {expected:?} was expected")))
     }
 }
 
 /// Starts a broker and reads everything from it; stops it.
-pub(super) fn serve_and_read(data_dir: &Path, log: &Path, written: &Written) -> Result<Served, RotError> {
+pub(super) fn serve_and_read(
+    data_dir: &Path,
+    log: &Path,
+    written: &Written,
+) -> Result<Served, CorruptionError> {
     let native = place::free_address()?;
     let options = BrokerOptions::hurried(data_dir.to_owned(), native, SHARDS);
     let broker = match Broker::start(&options, log) {
@@ -64,19 +68,22 @@ pub(super) fn serve_and_read(data_dir: &Path, log: &Path, written: &Written) -> 
     match refused {
         false => Ok(Served::All),
         true if is_named(log)? => Ok(Served::Part),
-        true => {
-            Err(RotError::Unsound("records are not served, and the broker's log does not say why".to_owned()))
-        }
+        true => Err(CorruptionError::Unsound(
+            "records are not served, and the broker's log does not say why".to_owned(),
+        )),
     }
 }
 
-pub(super) fn is_named(log: &Path) -> Result<bool, RotError> {
-    let text = fs::read_to_string(log).map_err(RotError::io("reading the broker's log"))?;
+pub(super) fn is_named(log: &Path) -> Result<bool, CorruptionError> {
+    let text = fs::read_to_string(log).map_err(CorruptionError::io("reading the broker's log"))?;
     Ok(NAMED_AS.iter().any(|word| text.contains(word)))
 }
 
 /// Reads a partition, here and there and then from its start to its end; says whether anything of it is refused.
-pub(super) fn read_partition(reader: &mut Reader, expected: &WrittenPartition) -> Result<bool, RotError> {
+pub(super) fn read_partition(
+    reader: &mut Reader,
+    expected: &WrittenPartition,
+) -> Result<bool, CorruptionError> {
     let mut reader = reader.open(expected.topic.name, expected.index)?;
     let mut check = |offset, content| expected.check(offset, &content);
     let (_, end) = reader.ends()?;
@@ -100,7 +107,7 @@ pub(super) fn read_partition(reader: &mut Reader, expected: &WrittenPartition) -
         return Ok(false);
     }
     let what = format!("{expected} ends at {served} as if {} had not been acknowledged", expected.records);
-    Err(RotError::Unsound(what))
+    Err(CorruptionError::Unsound(what))
 }
 
 /// Asks for the records from one of them on; says whether that is refused.
@@ -108,7 +115,7 @@ pub(super) fn is_refused(
     reader: &mut Reader,
     expected: &WrittenPartition,
     next: Offset,
-) -> Result<bool, RotError> {
+) -> Result<bool, CorruptionError> {
     let mut reader = reader.open(expected.topic.name, expected.index)?;
     reader.next = next;
     Ok(!reader.fetch(&mut |offset, content| expected.check(offset, &content))?)

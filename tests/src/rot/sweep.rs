@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use ringmain_wire::batch::HEADER_BYTES;
 
-use super::error::RotError;
+use super::error::CorruptionError;
 use super::files::{FileKind, Flip, copy_directory};
 use super::judge::{Judge, SegmentBatch};
 use super::make::{SHARDS, await_files};
@@ -38,7 +38,7 @@ struct Serving {
 
 impl Sweep<'_> {
     /// Lets a bit rot in one of every `one_in` batches, and asks a broker for each of them. Says how many those were.
-    pub(super) fn batches(&self, one_in: u64, dice: &mut Dice) -> Result<u64, RotError> {
+    pub(super) fn batches(&self, one_in: u64, dice: &mut Dice) -> Result<u64, CorruptionError> {
         let batches = self.judge.segment_batches()?;
         let mut rotten = Vec::new();
         for batch in &batches {
@@ -50,7 +50,7 @@ impl Sweep<'_> {
             let reader = &mut serving.reader;
             for (batch, flip) in &rotten {
                 if !is_refused(reader, &batch.partition, batch.base).map_err(|error| error.after(flip))? {
-                    return Err(RotError::Unsound("a broker serves the batch".to_owned()).after(flip));
+                    return Err(CorruptionError::Unsound("a broker serves the batch".to_owned()).after(flip));
                 }
             }
             for partition in &self.written.partitions {
@@ -58,7 +58,9 @@ impl Sweep<'_> {
             }
             match is_named(&serving.log)? {
                 true => Ok(()),
-                false => Err(RotError::Unsound("the broker's log says nothing of all the damage".to_owned())),
+                false => Err(CorruptionError::Unsound(
+                    "the broker's log says nothing of all the damage".to_owned(),
+                )),
             }
         })?;
         Ok(rotten.len() as u64)
@@ -66,20 +68,20 @@ impl Sweep<'_> {
 
     /// Lets a bit that counts rot in every index: a broker serves everything, and makes them again as they were. Says how
     /// many indexes those were.
-    pub(super) fn indexes(&self, dice: &mut Dice) -> Result<u64, RotError> {
+    pub(super) fn indexes(&self, dice: &mut Dice) -> Result<u64, CorruptionError> {
         let flips = self.judge.indexes().map(|(path, bytes)| flip(FileKind::Index, path, 0..bytes, dice));
         let flips: Vec<Flip> = flips.collect();
         self.serve(flips.iter(), |serving| {
             for partition in &self.written.partitions {
                 if read_partition(&mut serving.reader, partition)? {
                     let what = format!("{partition} is not served where only indexes rot: {flips:?}");
-                    return Err(RotError::Unsound(what));
+                    return Err(CorruptionError::Unsound(what));
                 }
             }
             await_files(&serving.broker, || {
                 let read = |root: &Path, path: &String| fs::read(root.join(path)).ok();
-                let is_rotten = |path: &&String| read(&serving.copy, path) != read(self.made, path);
-                flips.iter().map(|flip| &flip.path).find(is_rotten).cloned()
+                let is_corrupt = |path: &&String| read(&serving.copy, path) != read(self.made, path);
+                flips.iter().map(|flip| &flip.path).find(is_corrupt).cloned()
             })
         })?;
         Ok(flips.len() as u64)
@@ -89,8 +91,8 @@ impl Sweep<'_> {
     fn serve<'f>(
         &self,
         flips: impl Iterator<Item = &'f Flip>,
-        read: impl FnOnce(&mut Serving) -> Result<(), RotError>,
-    ) -> Result<(), RotError> {
+        read: impl FnOnce(&mut Serving) -> Result<(), CorruptionError>,
+    ) -> Result<(), CorruptionError> {
         let copy = self.directory.join("swept");
         copy_directory(self.made, &copy)?;
         for flip in flips {
@@ -98,7 +100,7 @@ impl Sweep<'_> {
             drop(flip.apply(&copy)?);
         }
         let log = self.directory.join("swept.log");
-        fs::write(&log, []).map_err(RotError::io("emptying the broker's log"))?;
+        fs::write(&log, []).map_err(CorruptionError::io("emptying the broker's log"))?;
         let native = place::free_address()?;
         let options = BrokerOptions::hurried(copy.clone(), native, SHARDS);
         let broker = Broker::start(&options, &log)?;
@@ -106,7 +108,7 @@ impl Sweep<'_> {
         read(&mut serving)?;
         serving.broker.stop()?;
         let copy = serving.copy;
-        fs::remove_dir_all(&copy).map_err(RotError::io("removing a copy"))
+        fs::remove_dir_all(&copy).map_err(CorruptionError::io("removing a copy"))
     }
 }
 

@@ -33,7 +33,7 @@ pub(super) enum SimEvent {
     /// The wall clock jumps.
     ClockJump,
     /// Bits of segments rot.
-    Rot,
+    Corruption,
     /// An operator cuts or drops records.
     Operate,
     /// Faults end.

@@ -29,7 +29,7 @@ use super::world::{Phase, Step, World};
 
 /// What has rotted so far.
 #[derive(Debug, Default)]
-pub(super) struct Rot {
+pub(super) struct Corruption {
     /// Every batch of a segment that was ever hit.
     hits: Vec<Hit>,
     /// Index files that were ever hit.
@@ -70,7 +70,7 @@ impl Placed {
     }
 }
 
-impl Rot {
+impl Corruption {
     /// Whether any segment of a partition was ever hit.
     pub(super) fn has_hit(&self, partition: PartitionId) -> bool {
         self.hits.iter().any(|hit| hit.partition == partition)
@@ -104,7 +104,7 @@ impl World {
         if self.phase == Phase::Active {
             self.flip_in_segments();
             let gap = self.random.disk.between(10, 150) * MILLISECOND;
-            self.after(gap, SimEvent::Rot);
+            self.after(gap, SimEvent::Corruption);
         }
     }
 

@@ -14,7 +14,7 @@ use super::node::Node;
 use super::plan::Plan;
 use super::queue::{Queue, SimEvent};
 use super::random::Streams;
-use super::rot::Rot;
+use super::rot::Corruption;
 use super::trace::Trace;
 use super::{MILLISECOND, SECOND};
 
@@ -53,7 +53,7 @@ pub(super) struct World {
     pub(super) links_made: u64,
     pub(super) clients: Vec<SimClient>,
     pub(super) checker: Checker,
-    pub(super) rot: Rot,
+    pub(super) rot: Corruption,
     pub(super) met: Coverage,
     /// Added to the wall clock, in milliseconds.
     pub(super) wall_offset: i64,
@@ -84,7 +84,7 @@ impl World {
             links_made: 0,
             clients,
             checker: Checker::new(),
-            rot: Rot::default(),
+            rot: Corruption::default(),
             met: Coverage::default(),
             wall_offset: 0,
             queue: Queue::default(),
@@ -149,7 +149,7 @@ impl World {
             self.after(30 * MILLISECOND, SimEvent::Pause);
         }
         if self.plan.segment_rot {
-            self.after(40 * MILLISECOND, SimEvent::Rot);
+            self.after(40 * MILLISECOND, SimEvent::Corruption);
         }
         if self.plan.clock_jumps {
             self.after(50 * MILLISECOND, SimEvent::ClockJump);
@@ -197,7 +197,7 @@ impl World {
                 self.clock_jump();
                 Ok(())
             }
-            SimEvent::Rot => {
+            SimEvent::Corruption => {
                 self.rot();
                 Ok(())
             }

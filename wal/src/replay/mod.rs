@@ -22,7 +22,7 @@ mod source;
 
 use core::fmt;
 
-pub use report::{Cut, Lost, Mended, ReplayReport, ReplayedGroup, Rot};
+pub use report::{Corruption, Cut, Lost, Mended, ReplayReport, ReplayedGroup};
 pub use source::{LogSource, ReadFailed};
 
 use crate::block::BLOCK_BYTES;
@@ -199,7 +199,7 @@ impl Replay {
 
     /// Returns the corruption found so far in data that was durable.
     #[must_use]
-    pub fn rot(&self) -> &[Rot] {
+    pub fn rot(&self) -> &[Corruption] {
         &self.report.rot
     }
 
@@ -245,7 +245,7 @@ impl Replay {
         let ahead = look_ahead(&self.config, source, &mut self.window_ahead, search)?;
         let found = ahead.first.filter(|&(_, sequence)| self.is_owned(sequence));
         let lost = found.map_or(self.expected, |(_, sequence)| sequence.previous());
-        self.report.rot.push(Rot { file, position, first: lost, last: lost, lost: Lost::Groups });
+        self.report.rot.push(Corruption { file, position, first: lost, last: lost, lost: Lost::Groups });
         if let Some((next, sequence)) = found {
             self.report.durable_upto = durable_upto.max(lost);
             self.place = next;
@@ -320,7 +320,7 @@ impl Replay {
                 // Groups returned beyond the durable LSN must be rewritten, and this one cannot be.
                 (intact, lost) = (None, Lost::Groups);
             }
-            self.report.rot.push(Rot { file, position, first: sequence, last: sequence, lost });
+            self.report.rot.push(Corruption { file, position, first: sequence, last: sequence, lost });
         }
         let entries = intact.map(|heads| {
             let bytes = self.window.take(length);
@@ -425,7 +425,13 @@ impl Replay {
     fn report_missing(&mut self, from: Place, last: Sequence) {
         if self.expected <= last {
             let Place { file, position } = from;
-            self.report.rot.push(Rot { file, position, first: self.expected, last, lost: Lost::Groups });
+            self.report.rot.push(Corruption {
+                file,
+                position,
+                first: self.expected,
+                last,
+                lost: Lost::Groups,
+            });
         }
     }
 

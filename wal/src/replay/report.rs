@@ -23,7 +23,7 @@ pub struct ReplayedGroup {
 
 /// Corruption of data that was durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Rot {
+pub struct Corruption {
     /// The file's number.
     pub file: u32,
     /// The byte position at which the damage begins.
@@ -93,7 +93,7 @@ pub struct ReplayReport {
     /// What was truncated, unless that was only zeroes, or whole groups of another generation or of the file's old contents.
     pub cut: Option<Cut>,
     /// The corruption of durable data, in order.
-    pub rot: Vec<Rot>,
+    pub rot: Vec<Corruption>,
     /// A file is missing and no group follows it. The number of lost groups is unknown, and the file may come back.
     pub is_end_lost: bool,
     /// Corrected errors that lost no data, in order. They are still on disk, and the owner must fix them before the groups count as

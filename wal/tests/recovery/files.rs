@@ -2,7 +2,7 @@
 
 use ringmain_wal::commit::GroupCommitConfig;
 use ringmain_wal::group::{FORMAT_VERSION, GroupDamage, Sequence};
-use ringmain_wal::replay::{LogSource, Lost, ReadFailed, Replay, ReplayConfig, ReplayError, Rot};
+use ringmain_wal::replay::{Corruption, LogSource, Lost, ReadFailed, Replay, ReplayConfig, ReplayError};
 
 use crate::model::{Disk, Log, config, header, replay, replay_config, replay_with, sequences};
 
@@ -95,7 +95,7 @@ fn what_stood_in_a_file_that_is_gone_from_the_middle_is_rot() {
             behind = first.next();
         }
         let (groups, report) = replay(&mut log.disk).unwrap();
-        let rot = Rot { file: 1, position: 0, first, last: behind.previous(), lost: Lost::Groups };
+        let rot = Corruption { file: 1, position: 0, first, last: behind.previous(), lost: Lost::Groups };
         assert_eq!((&report.rot, report.cut), (&vec![rot], None));
         let written = if is_end_lost { first.0 } else { log.writes.len() as u64 };
         let left = (1..=written).filter(|sequence| !(first.0..behind.0).contains(sequence));
@@ -114,7 +114,7 @@ fn a_block_that_the_device_does_not_give_costs_what_stood_in_it() {
         let lost = if block == 1 { Lost::Entries(vec![write.entries[0].head]) } else { Lost::Groups };
         assert_eq!(groups.len(), log.writes.len() - usize::from(lost == Lost::Groups));
         let (first, last) = (write.sequence, write.sequence);
-        let rot = Rot { file: write.file, position: write.position, first, last, lost };
+        let rot = Corruption { file: write.file, position: write.position, first, last, lost };
         assert_eq!((&report.rot, report.cut), (&vec![rot], None), "block {block}");
     }
 }

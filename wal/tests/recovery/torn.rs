@@ -175,7 +175,7 @@ fn forged(salt: LogSalt, generation: Generation) -> Vec<u8> {
 
 #[test]
 fn a_record_that_looks_like_a_group_does_not_turn_a_torn_tail_into_rot() {
-    for (salt, is_rot) in [(LogSalt(1), false), (SALT, true)] {
+    for (salt, is_corruption) in [(LogSalt(1), false), (SALT, true)] {
         let mut log = Log::new(config(), 4);
         log.append_durably(200);
         log.append_durably(200);
@@ -185,7 +185,7 @@ fn a_record_that_looks_like_a_group_does_not_turn_a_torn_tail_into_rot() {
         (1..write.bytes.len() / SECTOR_BYTES).for_each(|sector| log.disk.write_sector(&write, sector));
         let (groups, report) = replay(&mut log.disk).unwrap();
         assert_eq!(sequences(&groups)[..2], [1, 2]);
-        assert_eq!(!report.rot.is_empty(), is_rot, "only who knows the salt could do it");
-        assert!(is_rot || groups.len() == 2 && report.cut.is_some());
+        assert_eq!(!report.rot.is_empty(), is_corruption, "only who knows the salt could do it");
+        assert!(is_corruption || groups.len() == 2 && report.cut.is_some());
     }
 }

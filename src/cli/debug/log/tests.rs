@@ -138,7 +138,7 @@ fn programs_get_an_object_a_line() {
 }
 
 #[test]
-fn a_rotten_entry_is_named_and_what_follows_is_printed() {
+fn corrupt_entry_is_named_and_the_rest_is_printed() {
     let (mut bytes, starts) = log_file();
     bytes[starts[1] + GROUP_HEADER_BYTES + 70] ^= 1;
     let (lines, damage) = printed(&bytes, Format::Text);
@@ -150,7 +150,7 @@ fn a_rotten_entry_is_named_and_what_follows_is_printed() {
 }
 
 #[test]
-fn a_rotten_header_ends_the_walk_and_the_group_behind_it_is_told() {
+fn corrupt_header_ends_the_scan_and_the_next_group_is_reported() {
     let (bytes, starts) = log_file();
     let mut rotten = bytes.clone();
     rotten[starts[1] + 20] ^= 1;

@@ -3,7 +3,7 @@
 use ringmain_shard::store::LOG_DIRECTORY;
 use ringmain_wal::group::{Generation, LogId};
 use ringmain_wal::names::{PARTITIONS_DIRECTORY, log_file_name, partition_directory};
-use ringmain_wal::replay::{Cut, Lost, ReplayError, Rot};
+use ringmain_wal::replay::{Corruption, Cut, Lost, ReplayError};
 use ringmain_wire::ids::PartitionId;
 
 use super::{Finding, FindingKind, Living, LogReport, Stopped, Verifier};
@@ -15,7 +15,7 @@ impl Verifier<'_> {
     /// Reports log damage, torn tails and the partitions that open read-only.
     pub(super) fn tell_logs(&mut self, found: &LogReport, living: &Living) -> Result<(), Stopped> {
         for (log, rot) in &found.report.rot {
-            self.tell_rot(*log, rot, living)?;
+            self.report_corruption(*log, rot, living)?;
         }
         for (log, mended) in &found.report.mended {
             let meaning = format!(
@@ -45,9 +45,9 @@ impl Verifier<'_> {
         Ok(())
     }
 
-    fn tell_rot(&mut self, log: LogName, rot: &Rot, living: &Living) -> Result<(), Stopped> {
+    fn report_corruption(&mut self, log: LogName, rot: &Corruption, living: &Living) -> Result<(), Stopped> {
         let path = file_name(log, rot.file);
-        let Rot { first, last, position, .. } = rot;
+        let Corruption { first, last, position, .. } = rot;
         match &rot.lost {
             Lost::Groups => {
                 let which = if first == last {

@@ -80,7 +80,7 @@ fn what_stood_in_a_log_file_that_was_gone_counts_when_it_is_back() {
 }
 
 #[test]
-fn rot_behind_the_last_group_that_is_left_is_met_again() {
+fn corruption_after_the_last_intact_group_is_detected_again() {
     let mut memory = sample_of(2);
     let mut commit = GroupCommit::new(GroupCommitConfig::new(Generation(1), LogId(1), SALT));
     for offset in 1..=4 {

@@ -129,7 +129,7 @@ impl World {
         let (path, bytes) = self.random.pick(&groups);
         let Some(inode) = found.disk.find(path) else { return };
         found.disk.flip_within(inode, bytes, &mut self.random);
-        found.is_rotten = true;
+        found.is_corrupt = true;
         self.has_lost = true;
         self.tell("bits flip", [node as u64 + 1, 0, 0]);
         self.end(node, Ending::Process, time);

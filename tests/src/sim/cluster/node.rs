@@ -61,7 +61,7 @@ pub(super) struct Node {
     pub(super) trouble: Trouble,
     pub(super) salt: LogSalt,
     /// Bits of its disk were flipped.
-    pub(super) is_rotten: bool,
+    pub(super) is_corrupt: bool,
     /// Its disk was put back to an earlier state, and it has not refused that yet.
     pub(super) is_on_older_copy: bool,
     /// It does not start any more, and says why.
@@ -155,7 +155,7 @@ impl Node {
             paused_until: 0,
             trouble: Trouble::default(),
             salt: LogSalt(0),
-            is_rotten: false,
+            is_corrupt: false,
             is_on_older_copy: false,
             is_given_up: false,
             standing: Standing::Founder,
@@ -239,9 +239,9 @@ impl World {
         let options = BootOptions { node: id, shards, tail_bytes_max: MEMORY_BYTES, now, entropy };
         let mut directory = SimDirectory::new(&mut found.disk, &mut self.random, None, errors);
         let booted = boot(&mut directory, options, &mut |_| ());
-        let (has_trouble, is_rotten) = (directory.trouble.is_some(), self.nodes[node].is_rotten);
+        let (has_trouble, is_corrupt) = (directory.trouble.is_some(), self.nodes[node].is_corrupt);
         let booted = match booted {
-            Ok(booted) if !is_rotten && !booted.report.rot.is_empty() => {
+            Ok(booted) if !is_corrupt && !booted.report.rot.is_empty() => {
                 let what = format!("node {id} tells of rot where there is none: {:?}", booted.report.rot);
                 return Err(Violation { invariant: "I14", what });
             }
@@ -251,7 +251,7 @@ impl World {
                 self.after(200 * MILLISECOND, SimEvent::Boot { node });
                 return Ok(());
             }
-            Err(_) if is_rotten => {
+            Err(_) if is_corrupt => {
                 self.tell("start refused for rot", [node as u64 + 1, 0, 0]);
                 self.nodes[node].is_given_up = true;
                 return Ok(());

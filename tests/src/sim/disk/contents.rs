@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::SECTOR_BYTES;
 use super::image::Image;
-use super::rot::Rot;
+use super::rot::Corruption;
 use crate::sim::random::Random;
 
 /// The contents of a file. What is durable is never longer than what is cached.
@@ -23,7 +23,7 @@ pub(super) struct Contents {
     emptied: Option<Image>,
     /// How often it was emptied.
     emptied_count: u64,
-    rot: Rot,
+    rot: Corruption,
 }
 
 /// What a sync that is started makes durable.

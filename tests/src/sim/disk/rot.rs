@@ -11,14 +11,14 @@ type Bits = BTreeMap<usize, u8>;
 
 /// The flipped bits of one file. Follows its bytes wherever they go, so that what was written is known whatever rots.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Rot {
+pub(super) struct Corruption {
     cached: Bits,
     durable: Bits,
     /// Of what was durable when the file was emptied.
     emptied: Bits,
 }
 
-impl Rot {
+impl Corruption {
     /// Bits of a byte flip in the cache, and on stable storage if it is there.
     pub(super) fn flip(&mut self, place: usize, bits: u8, is_durable: bool) {
         let durable = is_durable.then_some(&mut self.durable);
