@@ -96,7 +96,7 @@ impl Invocation {
         command.env_remove("CARGO_BUILD_TARGET");
         if !io::stdout().is_terminal() {
             // Non-interactive builds are one-off. A user at a terminal will build again.
-            let unset = USED_ONCE.iter().filter(|(name, _)| std::env::var_os(name).is_none());
+            let unset = ONE_OFF_BUILD_ENV.iter().filter(|(name, _)| std::env::var_os(name).is_none());
             command.envs(unset.copied());
         }
         let child = command
@@ -202,11 +202,11 @@ fn forward_lines(output: PipeReader, events: &SyncSender<Event>) {
 }
 
 /// Settings for a one-off build: no incremental cache, no debug info and no crate-local LTO.
-const USED_ONCE: [(&str, &str); 3] =
+const ONE_OFF_BUILD_ENV: [(&str, &str); 3] =
     [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "0"), ("CARGO_PROFILE_DEV_LTO", "off")];
 
 /// Returns whether `CI=true` marks this as a CI server, where skips count as failures.
-pub(crate) fn on_server() -> bool {
+pub(crate) fn is_ci_server() -> bool {
     std::env::var_os("CI").is_some_and(|value| value == "true")
 }
 

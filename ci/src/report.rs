@@ -35,7 +35,7 @@ impl Tally {
     }
 
     /// Returns the tally with skips counted as failures.
-    pub(crate) fn without_excuse(self) -> Self {
+    pub(crate) fn with_skips_as_failures(self) -> Self {
         Self { failed: self.failed + self.skipped, skipped: 0, ..self }
     }
 }
@@ -74,7 +74,7 @@ pub(crate) struct Report<Out = Stdout> {
 impl Report {
     /// Creates a report on standard output, with live progress on a terminal and plain lines otherwise. With `CI=true`, skips fail.
     pub(crate) fn to_stdout() -> Self {
-        Self::new(io::stdout(), io::stdout().is_terminal(), !command::on_server())
+        Self::new(io::stdout(), io::stdout().is_terminal(), !command::is_ci_server())
     }
 }
 
@@ -112,7 +112,7 @@ impl<Out: Write> Report<Out> {
 
     /// Reports the end of a step.
     pub(crate) fn handle_end(&mut self, step: &'static str, took: Duration, ended: Ended) {
-        let tally = if self.excuses { ended.tally } else { ended.tally.without_excuse() };
+        let tally = if self.excuses { ended.tally } else { ended.tally.with_skips_as_failures() };
         let failed = tally.failed > 0;
         if failed {
             let leading = ended.output.len().saturating_sub(TAIL_LINES_MAX);

@@ -12,7 +12,7 @@ use crate::readme;
 use crate::report::{Ended, Report, TAIL_LINES_MAX, Tally};
 use crate::rules;
 use crate::skips::{self, Skips};
-use crate::steps::{self, Company, Step, Work};
+use crate::steps::{self, Step, StepConcurrency, Work};
 use crate::workspace::Workspace;
 
 /// Number of concurrent steps. A CPU-bound step keeps a small machine busy while another waits.
@@ -64,13 +64,13 @@ fn take(step: &Step, workspace: &Workspace, report: &Mutex<&mut Report>) -> io::
         Work::Proof(line) => {
             let mut line = words(line);
             line[0] = workspace.built().join(&line[0]).display().to_string();
-            if step.company == Company::Polite {
+            if step.company == StepConcurrency::Polite {
                 line.splice(0..0, words(&["nice", "-n", "10"]));
             }
             run_command(step, line, Counting::One, workspace, &mut on_line)
         }
         Work::Host => {
-            let line = if command::on_server() { host::installation() } else { words(&["true"]) };
+            let line = if command::is_ci_server() { host::installation() } else { words(&["true"]) };
             run_command(step, line, Counting::One, workspace, &mut on_line)
         }
         Work::Rules => rules::check_tree(&workspace.root),
@@ -182,7 +182,7 @@ mod tests {
         std::fs::create_dir_all(&folder).unwrap();
         let workspace = Workspace { root: folder.clone(), target: folder.clone(), scratch: folder.clone() };
         let (when, work, budget) = (When::Always, Work::Check(script), Duration::from_secs(20));
-        let step = Step { name, when, work, budget, needs: None, company: Company::Alone };
+        let step = Step { name, when, work, budget, needs: None, company: StepConcurrency::Alone };
         let ended = run_command(&step, words(script), counting, &workspace, &mut |_| ()).unwrap();
         std::fs::remove_dir_all(folder).unwrap();
         ended

@@ -19,12 +19,12 @@ pub(crate) struct Step {
     /// A step whose output this one uses. If it fails, this one is not run.
     pub(crate) needs: Option<&'static str>,
     /// Whether other steps may run at the same time.
-    pub(crate) company: Company,
+    pub(crate) company: StepConcurrency,
 }
 
 /// Whether a step can run concurrently with others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Company {
+pub(crate) enum StepConcurrency {
     /// Starts after all earlier steps have finished, and has the machine to itself.
     Alone,
     /// Runs concurrently with adjacent steps that also allow it: one computes while another waits for a disk, a stalled client or the
@@ -105,31 +105,31 @@ pub(crate) const STEPS: &[Step] = &[
     check("deny", When::Full, 900, &["ci/deny"]),
     // Runs alone: disk writes by other steps could hide a missing sync.
     proof("synced", 300, &["synced"]),
-    tests("tests", When::Whole, 1800, TESTS).in_company(),
+    tests("tests", When::Whole, 1800, TESTS).run_concurrently(),
     // Documenting everything rechecks every dependency and takes a sixth of a default run, so that run only builds the client's docs.
     check("docs", When::Quick, 600, ALL_DOCS),
-    check("client-docs", When::Whole, 600, CLIENT_DOCS).in_company(),
-    check("all-docs", When::Full, 600, ALL_DOCS).in_company(),
-    proof("siege", 300, SIEGE).in_company(),
+    check("client-docs", When::Whole, 600, CLIENT_DOCS).run_concurrently(),
+    check("all-docs", When::Full, 600, ALL_DOCS).run_concurrently(),
+    proof("siege", 300, SIEGE).run_concurrently(),
     // This step mostly waits, so CPU-bound steps follow it. Its first run installs the clients.
-    proof("interop", 900, INTEROP).in_company(),
-    proof("sim", 900, SIM).politely(),
-    proof("sim-cluster", 900, SIM_CLUSTER).politely(),
-    proof("failover", 300, FAILOVER).in_company(),
-    proof("failover-groups", 120, &["failover", "--groups"]).in_company(),
-    proof("workers", 300, &["failover", "--workers"]).in_company(),
-    proof("failover-restart", 120, FAILOVER_RESTART).in_company(),
-    proof("kill-9", 300, KILL_9).in_company(),
-    proof("kill-9-proxy", 300, KILL_9_PROXY).in_company(),
-    proof("fuzz", 900, &["fuzz"]).politely(),
-    proof("commands", 300, &["commands"]).in_company(),
-    proof("fulldisk", 300, FULLDISK).in_company(),
-    proof("sim-replays", 300, SIM_REPLAYS).politely(),
-    proof("rot", 300, ROT).in_company(),
-    proof("fixture", 300, &["fixture"]).in_company(),
-    proof("interop-logins", 300, INTEROP_LOGINS).in_company(),
-    proof("partitions", 300, PARTITIONS).in_company(),
-    proof("bulk", 300, BULK).in_company(),
+    proof("interop", 900, INTEROP).run_concurrently(),
+    proof("sim", 900, SIM).at_low_priority(),
+    proof("sim-cluster", 900, SIM_CLUSTER).at_low_priority(),
+    proof("failover", 300, FAILOVER).run_concurrently(),
+    proof("failover-groups", 120, &["failover", "--groups"]).run_concurrently(),
+    proof("workers", 300, &["failover", "--workers"]).run_concurrently(),
+    proof("failover-restart", 120, FAILOVER_RESTART).run_concurrently(),
+    proof("kill-9", 300, KILL_9).run_concurrently(),
+    proof("kill-9-proxy", 300, KILL_9_PROXY).run_concurrently(),
+    proof("fuzz", 900, &["fuzz"]).at_low_priority(),
+    proof("commands", 300, &["commands"]).run_concurrently(),
+    proof("fulldisk", 300, FULLDISK).run_concurrently(),
+    proof("sim-replays", 300, SIM_REPLAYS).at_low_priority(),
+    proof("rot", 300, ROT).run_concurrently(),
+    proof("fixture", 300, &["fixture"]).run_concurrently(),
+    proof("interop-logins", 300, INTEROP_LOGINS).run_concurrently(),
+    proof("partitions", 300, PARTITIONS).run_concurrently(),
+    proof("bulk", 300, BULK).run_concurrently(),
     Step { when: When::Full, ..proof("failover-killed", 900, FAILOVER_KILLED) },
     Step { when: When::Full, ..proof("failover-stopped", 600, FAILOVER_STOPPED) },
     Step { when: When::Full, ..proof("failover-cut", 600, FAILOVER_CUT) },
@@ -336,7 +336,9 @@ pub(crate) fn plan(arguments: &Arguments) -> Vec<&'static Step> {
 /// Splits the plan into groups that run sequentially. The steps within a group may run concurrently.
 pub(crate) fn groups<'plan>(plan: &'plan [&'static Step]) -> impl Iterator<Item = &'plan [&'static Step]> {
     plan.chunk_by(|one, next| {
-        one.company != Company::Alone && next.company != Company::Alone && next.needs != Some(one.name)
+        one.company != StepConcurrency::Alone
+            && next.company != StepConcurrency::Alone
+            && next.needs != Some(one.name)
     })
 }
 
@@ -357,7 +359,7 @@ impl fmt::Display for Step {
 
 const fn step(name: &'static str, when: When, budget_seconds: u64, work: Work) -> Step {
     let budget = Duration::from_secs(budget_seconds);
-    Step { name, when, work, budget, needs: None, company: Company::Alone }
+    Step { name, when, work, budget, needs: None, company: StepConcurrency::Alone }
 }
 
 const fn check(name: &'static str, when: When, budget_seconds: u64, line: &'static [&'static str]) -> Step {
@@ -374,13 +376,13 @@ const fn proof(name: &'static str, budget_seconds: u64, line: &'static [&'static
 
 impl Step {
     /// Allows this step to run concurrently with others.
-    const fn in_company(self) -> Self {
-        Self { company: Company::Welcome, ..self }
+    const fn run_concurrently(self) -> Self {
+        Self { company: StepConcurrency::Welcome, ..self }
     }
 
     /// Allows this step to run concurrently with others, at low priority.
-    const fn politely(self) -> Self {
-        Self { company: Company::Polite, ..self }
+    const fn at_low_priority(self) -> Self {
+        Self { company: StepConcurrency::Polite, ..self }
     }
 }
 
@@ -430,7 +432,7 @@ mod tests {
     #[test]
     fn a_step_alone_parts_those_before_it_from_those_behind() {
         const ALONE: Step = step("alone", When::Always, 1, Work::Rules);
-        const FRIENDLY: Step = ALONE.in_company();
+        const FRIENDLY: Step = ALONE.run_concurrently();
         let plan = [&FRIENDLY, &FRIENDLY, &ALONE, &FRIENDLY, &ALONE, &ALONE];
         let lengths: Vec<usize> = groups(&plan).map(<[_]>::len).collect();
         assert_eq!(lengths, [2, 1, 1, 1, 1]);
@@ -463,7 +465,11 @@ mod tests {
             if let Work::Proof(line @ ["siege" | "failover", ..]) = step.work
                 && !line.contains(&"--mishaps")
             {
-                assert!(line.contains(&"--strict") && step.company == Company::Alone, "{}", step.name);
+                assert!(
+                    line.contains(&"--strict") && step.company == StepConcurrency::Alone,
+                    "{}",
+                    step.name
+                );
             }
         }
     }

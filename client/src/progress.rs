@@ -67,7 +67,7 @@ impl ClientError {
             | Self::Environment { .. }
             | Self::CircuitOpen { .. }
             | Self::Batch { partition: None, .. } => Progress::NotSent,
-            Self::Refused { code, message } if leaves_nothing(*code) && !message.ends_with(IN_DOUBT) => {
+            Self::Refused { code, message } if implies_no_effect(*code) && !message.ends_with(IN_DOUBT) => {
                 Progress::Refused
             }
             Self::Group {
@@ -91,7 +91,7 @@ impl ClientError {
         match (self, progress) {
             (Self::TimedOut { waited_for }, Progress::NotSent) => marked(&waited_for, NEVER_SENT),
             (Self::TimedOut { waited_for }, Progress::Refused) => marked(&waited_for, ALWAYS_REFUSED),
-            (Self::Refused { code, message }, Progress::Unknown) if leaves_nothing(code) => {
+            (Self::Refused { code, message }, Progress::Unknown) if implies_no_effect(code) => {
                 Self::Refused { code, message: message + IN_DOUBT }
             }
             (error, _) => error,
@@ -100,7 +100,7 @@ impl ClientError {
 }
 
 /// Returns whether this code means that the attempt had no effect. A broker that lost leadership or is stopping may have replicated it.
-pub(crate) const fn leaves_nothing(code: ErrorCode) -> bool {
+pub(crate) const fn implies_no_effect(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::MalformedRequest

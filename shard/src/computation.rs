@@ -36,9 +36,9 @@ impl Computation {
     ///
     /// # Errors
     /// Returns an error if the computation panics, which is a bug.
-    pub fn carry_out(self) -> Result<Outcome, Uncomputed> {
+    pub fn carry_out(self) -> Result<Outcome, ComputationError> {
         // Any state that a panic leaves inconsistent is dropped with the closure.
-        catch_unwind(AssertUnwindSafe(self.0)).map_err(|_| Uncomputed::Panicked)
+        catch_unwind(AssertUnwindSafe(self.0)).map_err(|_| ComputationError::Panicked)
     }
 }
 
@@ -50,7 +50,7 @@ impl fmt::Debug for Computation {
 
 /// The reason why a computation produced no outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Uncomputed {
+pub enum ComputationError {
     /// The concurrency limit is reached or no thread is available. A retry may succeed.
     Busy,
     /// The computation panicked because of a bug.

@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use ringmain_wire::ids::ShardId;
 
 use crate::compaction::Compacted;
-use crate::computation::{ComputationToken, Outcome, Uncomputed};
+use crate::computation::{ComputationError, ComputationToken, Outcome};
 use crate::effect::{DialToken, FileToken};
 use crate::inspection::Inspected;
 
@@ -86,7 +86,7 @@ pub enum Event<'a, M> {
         /// The token it was started with.
         token: ComputationToken,
         /// The result of the computation.
-        result: Result<Outcome, Uncomputed>,
+        result: Result<Outcome, ComputationError>,
     },
     /// A message from another shard.
     Mail {

@@ -106,7 +106,7 @@ impl Gathering {
             self.plan();
             return self.spans.is_empty().then(|| Ok(Bytes::new()));
         }
-        Some(self.error.map_or_else(|| Ok(self.put_together()), Err))
+        Some(self.error.map_or_else(|| Ok(self.assemble_pieces()), Err))
     }
 
     fn pieces(&self) -> impl Iterator<Item = Piece> {
@@ -134,7 +134,7 @@ impl Gathering {
     }
 
     /// Concatenates the pieces, stopping early if the file is too short.
-    fn put_together(&self) -> Bytes {
+    fn assemble_pieces(&self) -> Bytes {
         let mut whole = BytesMut::with_capacity(self.wanted.length as usize);
         for piece in self.pieces() {
             let span =
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn any_blocks_read_as_those_of_a_file_of_its_own_and_pieces_near_each_other_at_once() {
+    fn blocks_read_as_from_a_separate_file_and_nearby_slices_are_coalesced() {
         let (file, part) = shared();
         let whole = part.gather(&file);
         for (position, length) in

@@ -40,7 +40,7 @@ pub enum Reason {
     /// A timestamp outside the allowed window.
     InvalidTimestamp,
     /// The topic requires records on more replicas than it has.
-    NeverEnoughCopies,
+    MinIsrUnsatisfiable,
     /// A user of that name exists.
     UserExists,
     /// No such user, or the user has no credentials for this mechanism.
@@ -123,7 +123,7 @@ impl fmt::Display for Reason {
             Self::UnknownProducer => "the producer is unknown",
             Self::DuplicateSequence => "the batch was stored before",
             Self::InvalidTimestamp => "a timestamp is outside the allowed window",
-            Self::NeverEnoughCopies => "the topic requires more replicas than it has",
+            Self::MinIsrUnsatisfiable => "the topic requires more replicas than it has",
             Self::UserExists => "the user exists",
             Self::UnknownUser => "there is no such user",
             Self::NotPermitted => "it is not permitted",

@@ -109,7 +109,7 @@ impl Recovery {
     /// Starts replaying the next log. `is_recycled` means that its oldest files are gone. Such a log fully describes the partitions that it
     /// names, and supersedes the logs of earlier generations for them.
     pub fn begin_log(&mut self, is_recycled: bool) {
-        self.doubt_metadata();
+        self.suspect_metadata_if_lost();
         self.renewed = is_recycled.then(BTreeSet::new);
     }
 
@@ -117,12 +117,12 @@ impl Recovery {
     pub fn apply(&mut self, place: LogPlace, head: &EntryHead, bytes: Bytes, charge: usize) {
         let id = head.partition;
         if id == PartitionId::METADATA {
-            self.doubt_metadata();
+            self.suspect_metadata_if_lost();
         }
         self.begin_anew(id);
         match head.kind {
             EntryKind::Append => self.apply_append(place, head, bytes, charge),
-            EntryKind::Carried => self.apply_carried(place, head, bytes, charge),
+            EntryKind::Carried => self.apply_relogged(place, head, bytes, charge),
             EntryKind::State
             | EntryKind::CompactedState
             | EntryKind::TransactionalState
@@ -185,7 +185,7 @@ impl Recovery {
 
     /// Marks the metadata as suspect if lost groups were not proven free of metadata entries. Even empty metadata may have lost its first
     /// change.
-    fn doubt_metadata(&mut self) {
+    fn suspect_metadata_if_lost(&mut self) {
         if self.metadata_doubted_from.take().is_some() {
             self.begin_anew(PartitionId::METADATA);
             self.suspect(PartitionId::METADATA);
@@ -233,7 +233,7 @@ impl Recovery {
 
     /// Completes recovery after all logs are replayed.
     pub fn finish(mut self) -> Recovered {
-        self.doubt_metadata();
+        self.suspect_metadata_if_lost();
         for id in &self.suspects {
             if let Some(partition) = self.partitions.get_mut(id) {
                 partition.mark_damaged();
@@ -269,7 +269,7 @@ impl Recovery {
     }
 
     /// Applies a relogged batch. It is already known unless the files that first held it are gone.
-    fn apply_carried(&mut self, place: LogPlace, head: &EntryHead, bytes: Bytes, charge: usize) {
+    fn apply_relogged(&mut self, place: LogPlace, head: &EntryHead, bytes: Bytes, charge: usize) {
         let id = head.partition;
         let end = self.partition(id).end();
         if head.offset.plus(head.records) <= end {

@@ -5,7 +5,7 @@ use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs, TopicId};
 
 use super::*;
 use crate::partition::Admission;
-use crate::partition::producers::Newcomers;
+use crate::partition::producers::NewProducerPolicy;
 use crate::partition::testing::{batch, header};
 
 const PLACE_IN_LOG: LogPlace = LogPlace { generation: Generation(1), sequence: Sequence(1) };
@@ -63,7 +63,7 @@ fn entries_apply_in_order() {
 }
 
 #[test]
-fn a_log_start_above_a_later_cut_falls_to_it() {
+fn log_start_above_a_later_truncation_is_lowered_to_it() {
     let mut recovery = Recovery::default();
     append(&mut recovery, 0, 0);
     append(&mut recovery, 0, 2);
@@ -78,14 +78,14 @@ fn a_log_start_above_a_later_cut_falls_to_it() {
 }
 
 #[test]
-fn a_producer_is_not_remembered_for_batches_that_were_cut_below_a_log_start() {
+fn producer_is_forgotten_for_batches_truncated_below_a_log_start() {
     let mut recovery = Recovery::default();
     append(&mut recovery, 0, 0);
     append(&mut recovery, 0, 2);
     recovery.apply(PLACE_IN_LOG, &head(EntryKind::LogStart, 0, 4, 0), Bytes::new(), 0);
     recovery.apply(PLACE_IN_LOG, &head(EntryKind::Truncate, 0, 2, 0), Bytes::new(), 0);
     let partition = &recovery.finish().partitions[&id(0)];
-    let admitted = |sequence| partition.admit(&header(7, 0, sequence, 2), Newcomers::AtZero);
+    let admitted = |sequence| partition.admit(&header(7, 0, sequence, 2), NewProducerPolicy::AtZero);
     assert!(matches!(admitted(0), Admission::Duplicate(_)));
     assert!(matches!(admitted(2), Admission::Append { base_offset: Offset(2), .. }), "its batch is gone");
 }
@@ -168,7 +168,7 @@ fn metadata_is_not_doubted_for_lost_groups_that_are_known_to_have_had_none() {
 }
 
 #[test]
-fn what_a_recycled_log_has_lost_of_a_partition_is_made_good_by_batches_carried_behind_a_state() {
+fn loss_in_a_recycled_log_is_repaired_by_batches_relogged_after_a_state() {
     let mut recovery = Recovery::default();
     recovery.begin_log(true);
     recovery.handle_log_corruption(&rot(Lost::Entries(vec![head(EntryKind::Append, 0, 2, 2)])), PLACE);
@@ -242,7 +242,7 @@ fn a_gap_is_closed_by_a_state_that_reaches_across() {
 }
 
 #[test]
-fn a_gap_is_closed_by_batches_carried_behind_a_state() {
+fn gap_is_closed_by_batches_relogged_after_a_state() {
     let mut recovery = Recovery::default();
     put(&mut recovery, EntryKind::Append, 6, 5);
     put_state(&mut recovery, 0, (2, 8), false, 6);
@@ -257,7 +257,7 @@ fn a_gap_is_closed_by_batches_carried_behind_a_state() {
 }
 
 #[test]
-fn a_gap_that_is_cut_off_is_none() {
+fn truncated_gap_is_not_damage() {
     let mut recovery = Recovery::default();
     put(&mut recovery, EntryKind::Append, 4, 5);
     recovery.apply(place_at(6), &head(EntryKind::Truncate, 0, 0, 0), Bytes::new(), 0);
@@ -283,7 +283,7 @@ fn a_log_start_before_its_state_is_kept() {
 }
 
 #[test]
-fn a_log_start_behind_a_gap_falls_to_a_later_cut_and_to_nothing_else() {
+fn log_start_after_a_gap_is_lowered_only_by_a_later_truncation() {
     for (cut, again, expected) in
         [(None, None, (7, 8, false)), (None, Some(5), (7, 8, false)), (Some(6), None, (6, 10, false))]
     {
@@ -304,7 +304,7 @@ fn a_log_start_behind_a_gap_falls_to_a_later_cut_and_to_nothing_else() {
 }
 
 #[test]
-fn batches_carried_behind_a_state_that_starts_above_them_are_let_go() {
+fn batches_relogged_after_a_state_that_starts_above_them_are_dropped() {
     let mut recovery = Recovery::default();
     put_state(&mut recovery, 5, (0, 6), false, 1);
     for offset in [0, 2, 4] {
@@ -321,7 +321,7 @@ fn batches_carried_behind_a_state_that_starts_above_them_are_let_go() {
 }
 
 #[test]
-fn states_before_and_after_a_cut_say_what_is_left() {
+fn states_before_and_after_a_truncation_determine_what_remains() {
     let mut recovery = Recovery::default();
     put_state(&mut recovery, 0, (6, 6), false, 1);
     recovery.apply(place_at(2), &head(EntryKind::Truncate, 0, 4, 0), Bytes::new(), 0);
@@ -344,7 +344,7 @@ fn a_state_heals_only_when_it_reaches_as_far_as_what_was_lost() {
 }
 
 #[test]
-fn a_damaged_partition_has_the_files_that_a_compaction_put_in_the_place_of_others() {
+fn damaged_partition_has_the_replacement_files_of_a_compaction() {
     let extent = |end, revision| SegmentExtent {
         base: Offset(0),
         end: Offset(end),
@@ -401,7 +401,7 @@ fn replica_that_lost_its_first_batch_is_damaged_and_ends_there() {
 }
 
 #[test]
-fn a_damaged_partition_keeps_the_batches_that_were_carried_behind_its_state() {
+fn damaged_partition_keeps_batches_relogged_after_its_state() {
     let mut recovery = Recovery::default();
     // Each start that finds it puts them into its own log.
     for sequence in [1, 2] {
@@ -414,7 +414,7 @@ fn a_damaged_partition_keeps_the_batches_that_were_carried_behind_its_state() {
 }
 
 #[test]
-fn what_is_left_of_a_damaged_partition_goes_on_although_a_crash_came_before_all_of_it_was_carried() {
+fn rest_of_a_damaged_partition_survives_a_crash_during_relogging() {
     let mut recovery = Recovery::default();
     put(&mut recovery, EntryKind::Append, 0, 1);
     put(&mut recovery, EntryKind::Append, 2, 1);

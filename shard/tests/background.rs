@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use ringmain_shard::background::{Background, BackgroundConfig};
-use ringmain_shard::compaction::{CompactionGroup, CompactionNews, CompactionRequest, Obstacle};
+use ringmain_shard::compaction::{CompactionEvent, CompactionGroup, CompactionRequest, Obstacle};
 use ringmain_shard::inspection::{Inspected, InspectionKind, InspectionRequest, Sound, Unsound};
 use ringmain_shard::partition::epochs::EpochTable;
 use ringmain_shard::ring::Doorbell;
@@ -205,7 +205,7 @@ fn all_kinds_run_at_a_time_and_a_cancelled_one_ends_early() {
         );
         background.cancel_compaction();
         let compacted = look_for("the end of a compaction", || background.poll_compacted());
-        assert!(matches!(compacted.news, CompactionNews::Ended(Err(Obstacle::Cancelled))), "{compacted:?}");
+        assert!(matches!(compacted.news, CompactionEvent::Ended(Err(Obstacle::Cancelled))), "{compacted:?}");
         background.inspect(InspectionRequest { bytes_per_second: u64::MAX, ..slow });
         assert!(wait(&mut background).result.is_ok(), "a cancellation concerns what was under way");
     });
@@ -218,12 +218,12 @@ fn a_segment_is_written_anew_with_the_last_record_of_each_key() {
         let request = segment(directory, 0, u64::MAX);
         background.compact(compaction(&request));
         let mut next = || look_for("word of a compaction", || background.poll_compacted()).news;
-        let CompactionNews::Written(replacement) = next() else { panic!("nothing was written") };
+        let CompactionEvent::Written(replacement) = next() else { panic!("nothing was written") };
         assert_eq!(replacement.sources, [request.extent]);
         let name = segment_file_name(request.partition, replacement.segment.name());
         let written = fs::metadata(directory.join(name)).expect("it has its name").len();
         assert!((1_000..=8_192).contains(&written), "one record of 1,000 bytes takes {written}");
-        assert!(matches!(next(), CompactionNews::Ended(Ok(()))));
+        assert!(matches!(next(), CompactionEvent::Ended(Ok(()))));
     });
 }
 

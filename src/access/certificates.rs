@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_rule_counts_that_describes_the_whole_name() {
+    fn first_rule_that_matches_the_whole_name_applies() {
         // Kafka's own examples.
         let rules = "RULE:^CN=(.*?),OU=ServiceUsers.*$/$1/L, \
                      RULE:^CN=(.*?),OU=(.*?),O=(.*?),L=(.*?),ST=(.*?),C=(.*?)$/$1@$2/L, \
@@ -97,14 +97,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_name_of_a_user_names_nobody() {
+    fn invalid_user_name_maps_to_no_user() {
         assert_eq!(user("DEFAULT", ""), None);
         assert_eq!(user("RULE:.*/$0/", "CN=a\nb"), None);
         assert_eq!(user("RULE:CN=(.*)/$1/,DEFAULT", "CN="), None, "the first rule has decided");
     }
 
     #[test]
-    fn what_cannot_be_read_is_told_with_its_place() {
+    fn parse_errors_report_their_position() {
         for (rules, words) in [
             ("", "there is no rule in it"),
             (" , ", "there is no rule in it"),

@@ -39,7 +39,7 @@ pub enum Full {
 
 /// The connection counters. View: one node.
 #[derive(Debug, Default)]
-pub struct Seats {
+pub struct ConnectionPermits {
     limits: ConnectionLimits,
     /// The number of connections that the file descriptors of all shards allow.
     room: u64,
@@ -53,11 +53,11 @@ pub struct Seats {
 /// A connection permit. The connection is counted until this is dropped.
 #[derive(Debug)]
 pub struct Seat {
-    seats: Arc<Seats>,
+    seats: Arc<ConnectionPermits>,
     slot: Option<usize>,
 }
 
-impl Seats {
+impl ConnectionPermits {
     /// Creates the counters of a node whose file descriptors allow `room` connections.
     pub fn new(limits: ConnectionLimits, room: u64, seed: u64) -> Self {
         let seats = Self { limits, room, seed, ..Self::default() };
@@ -150,9 +150,9 @@ impl fmt::Display for Full {
 mod tests {
     use super::*;
 
-    fn seats(of_node: u32, of_address: u32, room: u64) -> Arc<Seats> {
+    fn seats(of_node: u32, of_address: u32, room: u64) -> Arc<ConnectionPermits> {
         let (of_node, of_address) = (NonZeroU32::new(of_node), NonZeroU32::new(of_address));
-        Arc::new(Seats::new(ConnectionLimits { of_node, of_address }, room, 7))
+        Arc::new(ConnectionPermits::new(ConnectionLimits { of_node, of_address }, room, 7))
     }
 
     fn address(number: u32) -> Option<IpAddr> {

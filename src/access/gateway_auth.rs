@@ -48,7 +48,7 @@ impl ImpersonationAuth {
     /// Checks a [`proof`](Self::proof). Returns its stamp, which may be empty, or `None` if the secret is wrong.
     pub fn check_proof<'a>(&self, proof: &'a [u8]) -> Option<&'a [u8]> {
         let (secret, stamp) = proof.split_at_checked(SECRET_BYTES)?;
-        self.is_known_by(secret).then_some(stamp)
+        self.matches_secret(secret).then_some(stamp)
     }
 
     /// Returns the authentication mode that the shards enforce. They check every request themselves, so the gateway may learn of a change
@@ -77,7 +77,7 @@ impl ImpersonationAuth {
     }
 
     /// Compares `presented` with the secret in constant time.
-    fn is_known_by(&self, presented: &[u8]) -> bool {
+    fn matches_secret(&self, presented: &[u8]) -> bool {
         hmac::verify(&self.key(), presented, hmac::sign(&self.key(), self.secret()).as_ref()).is_ok()
     }
 

@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_can_tell_which_users_there_are() {
+    fn user_existence_is_not_revealed() {
         let mut users = Users::default();
         let user = User { is_super: false, logins: [(Mechanism::Sha256, credentials("one"))].into() };
         let secret = users.secret_with(b"chance");

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use ringmain_wire::native::frame::FIRST_BYTES;
 
 /// The number of bytes needed to identify a protocol.
-pub const KNOWN_BY_BYTES: usize = 8;
+pub const PROTOCOL_PREFIX_BYTES: usize = 8;
 /// Minimum interval between identical log lines.
 const REPEAT_EVERY: Duration = Duration::from_secs(60);
 /// The first bytes of HTTP requests. The last entry is the HTTP/2 preface.
@@ -15,7 +15,7 @@ const METHODS: [[u8; 4]; 10] =
 
 /// A client's protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Speech {
+pub enum ClientProtocol {
     /// The native protocol.
     Native,
     /// The Kafka protocol.
@@ -26,7 +26,7 @@ pub enum Speech {
     Tls,
 }
 
-impl Speech {
+impl ClientProtocol {
     /// Identifies the protocol from a connection's first bytes, if it is a known one.
     pub fn of(first: &[u8]) -> Option<Self> {
         match first {
@@ -69,7 +69,7 @@ pub struct ClientPorts {
 pub struct WrongPorts {
     right: ClientPorts,
     /// When each warning was last logged, by the port's protocol and the client's.
-    pub told: BTreeMap<(Speech, Speech), Duration>,
+    pub told: BTreeMap<(ClientProtocol, ClientProtocol), Duration>,
 }
 
 impl WrongPorts {
@@ -84,20 +84,20 @@ impl WrongPorts {
     }
 
     /// Logs that a client of protocol `spoken` has connected to a port for `served`. `now` is the time since any fixed moment.
-    pub fn tell(&mut self, now: Duration, served: Speech, spoken: Speech) {
+    pub fn tell(&mut self, now: Duration, served: ClientProtocol, spoken: ClientProtocol) {
         if let Some(message) = self.handle(now, served, spoken) {
             tracing::warn!("{message}");
         }
     }
 
     /// Returns the line to log for such a client, if one is due.
-    fn handle(&mut self, now: Duration, served: Speech, spoken: Speech) -> Option<String> {
+    fn handle(&mut self, now: Duration, served: ClientProtocol, spoken: ClientProtocol) -> Option<String> {
         let told = self.told.get(&(served, spoken));
         if served == spoken || told.is_some_and(|&told| now.saturating_sub(told) < REPEAT_EVERY) {
             return None;
         }
         self.told.insert((served, spoken), now);
-        let article = if spoken == Speech::Http { "an" } else { "a" };
+        let article = if spoken == ClientProtocol::Http { "an" } else { "a" };
         Some(format!(
             "{article} {} client has connected to a port for {} clients, and was turned away: {}",
             spoken.name(),
@@ -106,9 +106,9 @@ impl WrongPorts {
         ))
     }
 
-    fn remedy(&self, served: Speech, spoken: Speech) -> String {
+    fn remedy(&self, served: ClientProtocol, spoken: ClientProtocol) -> String {
         let (port, flag) = match spoken {
-            Speech::Kafka if served == Speech::Tls => {
+            ClientProtocol::Kafka if served == ClientProtocol::Tls => {
                 let plain = self.right.kafka;
                 let or = if plain == 0 {
                     String::new()
@@ -117,13 +117,13 @@ impl WrongPorts {
                 };
                 return format!("let it encrypt (security.protocol=SSL){or}");
             }
-            Speech::Native => (self.right.native, "--native"),
-            Speech::Kafka => (self.right.kafka, "--kafka"),
-            Speech::Http => (self.right.http, "--http"),
-            Speech::Tls if self.right.kafka_tls == 0 => {
+            ClientProtocol::Native => (self.right.native, "--native"),
+            ClientProtocol::Kafka => (self.right.kafka, "--kafka"),
+            ClientProtocol::Http => (self.right.http, "--http"),
+            ClientProtocol::Tls if self.right.kafka_tls == 0 => {
                 return "this broker has no TLS, switch it off in the client".to_owned();
             }
-            Speech::Tls => {
+            ClientProtocol::Tls => {
                 return format!(
                     "the port for Kafka clients with TLS is {} (--kafka-tls)",
                     self.right.kafka_tls
@@ -147,18 +147,18 @@ mod tests {
     #[test]
     fn protocols_are_known_by_their_first_bytes() {
         let hello = frame::encode(Api::Hello.number(), false, 0, 0, &HelloRequest::default(), 0);
-        let known: [(&[u8], Option<Speech>); 8] = [
-            (&hello[..], Some(Speech::Native)),
-            (b"\0\0\0\x11\0\x12\0\x02\0\0\0\0\0\x07kafkajs", Some(Speech::Kafka)),
-            (b"GET / HTTP/1.1\r\n\r\n", Some(Speech::Http)),
-            (b"DELETE /v1/topics/a HTTP/1.1\r\n", Some(Speech::Http)),
-            (b"\x16\x03\x01\x02\0\x01\0\x01\xfc\x03\x03", Some(Speech::Tls)),
+        let known: [(&[u8], Option<ClientProtocol>); 8] = [
+            (&hello[..], Some(ClientProtocol::Native)),
+            (b"\0\0\0\x11\0\x12\0\x02\0\0\0\0\0\x07kafkajs", Some(ClientProtocol::Kafka)),
+            (b"GET / HTTP/1.1\r\n\r\n", Some(ClientProtocol::Http)),
+            (b"DELETE /v1/topics/a HTTP/1.1\r\n", Some(ClientProtocol::Http)),
+            (b"\x16\x03\x01\x02\0\x01\0\x01\xfc\x03\x03", Some(ClientProtocol::Tls)),
             (b"\0\0\0\x11\x12\0\x02\0", None),
             (b"EHLO example.com\r\n", None),
             (b"", None),
         ];
         for (first, speech) in known {
-            assert_eq!(Speech::of(first), speech, "{}", first.escape_ascii());
+            assert_eq!(ClientProtocol::of(first), speech, "{}", first.escape_ascii());
         }
     }
 
@@ -166,30 +166,34 @@ mod tests {
     fn who_comes_to_the_wrong_port_is_told_the_right_one_once_a_minute() {
         let mut ports = WrongPorts::new(ClientPorts { native: 7092, kafka: 9093, ..ClientPorts::default() });
         let start = Duration::from_secs(5);
-        let kafka = ports.handle(start, Speech::Native, Speech::Kafka).unwrap();
+        let kafka = ports.handle(start, ClientProtocol::Native, ClientProtocol::Kafka).unwrap();
         assert!(kafka.starts_with("a Kafka client has connected to a port for native clients, "), "{kafka}");
         assert!(kafka.ends_with(": the port for Kafka clients is 9093 (--kafka)"), "{kafka}");
-        assert_eq!(ports.handle(start + REPEAT_EVERY / 2, Speech::Native, Speech::Kafka), None);
-        let http = ports.handle(start + REPEAT_EVERY / 2, Speech::Native, Speech::Http).unwrap();
+        assert_eq!(
+            ports.handle(start + REPEAT_EVERY / 2, ClientProtocol::Native, ClientProtocol::Kafka),
+            None
+        );
+        let http =
+            ports.handle(start + REPEAT_EVERY / 2, ClientProtocol::Native, ClientProtocol::Http).unwrap();
         assert!(http.ends_with(": this node serves none, because --http is off"), "{http}");
-        let native = ports.handle(start, Speech::Kafka, Speech::Native).unwrap();
+        let native = ports.handle(start, ClientProtocol::Kafka, ClientProtocol::Native).unwrap();
         assert!(native.ends_with(" is 7092 (--native)"), "{native}");
-        assert!(ports.handle(start + REPEAT_EVERY, Speech::Native, Speech::Kafka).is_some());
-        let tls = ports.handle(start, Speech::Kafka, Speech::Tls).unwrap();
+        assert!(ports.handle(start + REPEAT_EVERY, ClientProtocol::Native, ClientProtocol::Kafka).is_some());
+        let tls = ports.handle(start, ClientProtocol::Kafka, ClientProtocol::Tls).unwrap();
         assert!(tls.ends_with(": this broker has no TLS, switch it off in the client"), "{tls}");
-        assert_eq!(ports.handle(start, Speech::Kafka, Speech::Kafka), None);
+        assert_eq!(ports.handle(start, ClientProtocol::Kafka, ClientProtocol::Kafka), None);
     }
 
     #[test]
     fn kafka_clients_are_told_of_the_port_that_fits_their_encryption() {
         let right = ClientPorts { kafka: 9092, kafka_tls: 9093, ..ClientPorts::default() };
         let mut ports = WrongPorts::new(right);
-        let encrypts = ports.handle(Duration::ZERO, Speech::Kafka, Speech::Tls).unwrap();
+        let encrypts = ports.handle(Duration::ZERO, ClientProtocol::Kafka, ClientProtocol::Tls).unwrap();
         assert!(
             encrypts.ends_with(": the port for Kafka clients with TLS is 9093 (--kafka-tls)"),
             "{encrypts}"
         );
-        let plain = ports.handle(Duration::ZERO, Speech::Tls, Speech::Kafka).unwrap();
+        let plain = ports.handle(Duration::ZERO, ClientProtocol::Tls, ClientProtocol::Kafka).unwrap();
         assert!(
             plain.ends_with(": let it encrypt (security.protocol=SSL), or connect to port 9092 (--kafka)"),
             "{plain}"

@@ -22,7 +22,7 @@ use ringmain_commands::session::check_descriptors;
 use ringmain_commands::size::{parse_byte_rate, parse_size};
 use ringmain_node::kafka::KafkaSettings;
 use ringmain_server::serve::{
-    GroupLimits, SHARD_BYTES_MIN, ServeError, ServeOptions, Setup, shards_with_room,
+    GroupLimits, SHARD_BYTES_MIN, ServeError, ServeOptions, Setup, shards_fitting_memory,
 };
 use ringmain_shard::store::UpkeepConfig;
 use ringmain_wire::plural::counted;
@@ -310,8 +310,9 @@ impl ServeArguments {
 /// Builds the broker's options from the settings, for a host with `cores` cores.
 fn options(values: &Values, cores: usize, format: Format) -> Result<ServeOptions, Failure> {
     let requested = values.get("node.shards", |text| parse_auto(text, parse_shards))?;
-    let shards = requested
-        .unwrap_or_else(|| u16::try_from(cores).unwrap_or(u16::MAX).clamp(1, 1024).min(shards_with_room()));
+    let shards = requested.unwrap_or_else(|| {
+        u16::try_from(cores).unwrap_or(u16::MAX).clamp(1, 1024).min(shards_fitting_memory())
+    });
     if usize::from(shards) > SHARDS_A_CORE_MAX * cores {
         let spoken = values.spoken("node.shards");
         return Err(Failure::usage(format!("{spoken} {shards}: this host has {}", counted(cores, "core")))

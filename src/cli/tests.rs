@@ -13,7 +13,7 @@ fn refusal(line: &str) -> clap::Error {
 }
 
 #[test]
-fn the_definition_holds_together() {
+fn cli_definition_is_consistent() {
     Arguments::command().debug_assert();
 }
 
@@ -78,7 +78,7 @@ fn the_commands_of_the_contract_are_understood() {
 }
 
 #[test]
-fn what_cannot_be_meant_is_refused() {
+fn invalid_arguments_are_refused() {
     let lines = [
         "serve --shards 0",
         "serve --native nowhere",
@@ -119,7 +119,7 @@ fn what_cannot_be_meant_is_refused() {
 }
 
 #[test]
-fn a_typo_is_answered_with_what_was_meant() {
+fn mistyped_command_gets_a_suggestion() {
     for (line, meant) in
         [("topic crate orders", "create"), ("topik list", "topic"), ("serve --data-dri x", "--data-dir")]
     {
@@ -147,7 +147,7 @@ fn a_verb_without_its_noun_is_found() {
 }
 
 #[test]
-fn the_help_that_is_named_is_that_of_the_command_meant() {
+fn error_refers_to_the_help_of_the_intended_command() {
     let help = |line: &str| {
         let arguments: Vec<OsString> = line.split_whitespace().map(OsString::from).collect();
         see_help(&arguments)
@@ -190,7 +190,7 @@ fn every_example_fits_a_terminal() {
 }
 
 #[test]
-fn a_level_that_does_not_exist_is_answered_with_those_that_do() {
+fn unknown_level_error_lists_the_valid_levels() {
     let message = refusal("serve --log loud").to_string();
     assert!(message.contains("error, warn, info, debug or trace"), "{message}");
 }
@@ -205,7 +205,7 @@ fn help_and_version_are_no_failures() {
 }
 
 #[test]
-fn what_a_later_version_understands_is_named() {
+fn features_of_a_later_version_are_named() {
     let lines =
         [("mirror x --y z", "`mirror`"), ("dr drill", "`dr`"), ("topic undelete orders", "`topic undelete`")];
     for (line, name) in lines {
@@ -218,7 +218,7 @@ fn what_a_later_version_understands_is_named() {
 }
 
 #[test]
-fn json_is_wanted_before_anything_could_be_parsed() {
+fn json_output_is_detected_before_parsing() {
     let wants = |line: &str| {
         let arguments: Vec<OsString> = line.split_whitespace().map(OsString::from).collect();
         wants_json(&arguments)

@@ -137,13 +137,13 @@ pub async fn connect_to(brokers: &str, security: Security, timeout: Duration) ->
 }
 
 /// The interval between checks that the broker responds, while a command may be waiting for it.
-const LOOKED_AT_EVERY: Duration = Duration::from_secs(2);
+const POLLED_EVERY: Duration = Duration::from_secs(2);
 /// A broker that does not respond within this time is reported.
 pub(crate) const ANSWERS_WITHIN: Duration = Duration::from_secs(3);
 
 /// Runs `work`, which continues regardless of the broker, and meanwhile reports when the broker stops and resumes responding, so that the
 /// user knows the reason for a wait.
-pub(crate) async fn telling_of_silence<T>(
+pub(crate) async fn reporting_silence<T>(
     client: &Client,
     format: Format,
     work: impl Future<Output = T>,
@@ -151,7 +151,7 @@ pub(crate) async fn telling_of_silence<T>(
     tokio::select! {
         biased;
         done = work => done,
-        never = tell_of_silence(client, format) => match never {},
+        never = report_silence(client, format) => match never {},
     }
 }
 
@@ -165,10 +165,10 @@ pub(crate) async fn answers(client: &Client, within: Duration) -> bool {
     outcome.is_ok_and(|response| !response.as_ref().is_err_and(lost))
 }
 
-async fn tell_of_silence(client: &Client, format: Format) -> Infallible {
+async fn report_silence(client: &Client, format: Format) -> Infallible {
     let mut was_silent = false;
     loop {
-        tokio::time::sleep(LOOKED_AT_EVERY).await;
+        tokio::time::sleep(POLLED_EVERY).await;
         let is_silent = !answers(client, ANSWERS_WITHIN).await;
         match (was_silent, is_silent) {
             (false, true) => note(format, "broker_silent", "the broker does not answer: waiting for it"),

@@ -96,7 +96,7 @@ fn describe(IdArguments { id, broker }: &IdArguments, format: Format) -> Result<
     row("time-out", age(transaction.timeout_ms.into()));
     if let Some(open_for) = transaction.open_for() {
         row("open for", open_for);
-        row("partitions", transaction.partition_words(usize::MAX));
+        row("partitions", transaction.describe_partitions(usize::MAX));
     }
     write_text(&table.render())
 }

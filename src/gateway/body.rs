@@ -26,7 +26,7 @@ const COMMAND_BYTES_MAX: usize = 256 * 1024;
 
 /// The memory budget for bodies that carry records, across all requests.
 #[derive(Debug)]
-pub(super) struct BodyRoom {
+pub(super) struct BodyBudget {
     units: Semaphore,
     units_max: usize,
 }
@@ -38,7 +38,7 @@ pub(super) struct Held<'a> {
     place: SemaphorePermit<'a>,
 }
 
-impl BodyRoom {
+impl BodyBudget {
     /// Creates a budget of `bytes`.
     pub(super) const fn of(bytes: usize) -> Self {
         let units_max = bytes / UNIT_BYTES;
@@ -164,7 +164,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_body_takes_room_for_what_has_arrived() {
-        let room = BodyRoom::of(4 * UNIT_BYTES);
+        let room = BodyBudget::of(4 * UNIT_BYTES);
         // None of them says how long it is.
         let read = |bytes| room.read(Request::new(Body::from(vec![b'x'; bytes])), 3 * UNIT_BYTES);
         let first = read(1).await.unwrap();

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::broker::Broker;
 use super::connections::Party;
-use super::messages::{Producers, Ways};
+use super::messages::{DedicatedConnections, Producers};
 use super::problem::Problem;
 use super::traffic::now;
 
@@ -25,7 +25,7 @@ const IDLE_MAX: usize = 64;
 /// How long an idle caller is kept.
 const IDLE_FOR: Duration = Duration::from_secs(60);
 /// How often idle callers are checked.
-const LOOKED_AT_EVERY: Duration = Duration::from_secs(10);
+const POLLED_EVERY: Duration = Duration::from_secs(10);
 
 /// The identity of a request's sender.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,20 +47,20 @@ pub(super) struct Caller {
     /// nodes take longer.
     pub(super) here: Broker,
     pub(super) producers: Producers,
-    pub(super) ways: Ways,
+    pub(super) ways: DedicatedConnections,
     is_turned_away: watch::Sender<bool>,
 }
 
 /// The address and credentials for connecting to the shards.
 #[derive(Debug)]
-pub(super) struct Door {
+pub(super) struct ShardConnector {
     pub(super) native: SocketAddr,
     /// Set if the shards require TLS.
     pub(super) tls: Option<Tls>,
     pub(super) voucher: ImpersonationAuth,
 }
 
-impl Door {
+impl ShardConnector {
     /// Creates the caller for the node's own health checks and journals. It never executes a client's request.
     pub(super) fn open_for_node(&self) -> Caller {
         self.open(None, &Who { user: None, password_stamp: None, address: Ipv4Addr::LOCALHOST.into() })
@@ -86,7 +86,7 @@ impl Door {
             broker: Broker::at(self.native, security.clone()),
             here: Broker::at(self.native, security),
             producers: Producers::default(),
-            ways: Ways::default(),
+            ways: DedicatedConnections::default(),
             is_turned_away,
         }
     }
@@ -116,7 +116,7 @@ pub(super) fn octets(address: IpAddr) -> [u8; 16] {
 /// All current and recent callers.
 #[derive(Debug)]
 pub(super) struct Callers {
-    door: Door,
+    door: ShardConnector,
     known: Mutex<BTreeMap<Who, Known>>,
 }
 
@@ -133,7 +133,7 @@ impl Known {
 }
 
 impl Callers {
-    pub(super) fn new(connector: Door) -> Self {
+    pub(super) fn new(connector: ShardConnector) -> Self {
         Self { door: connector, known: Mutex::default() }
     }
 
@@ -158,7 +158,7 @@ impl Callers {
     /// Periodically closes the connections of idle callers. Never returns.
     pub(super) async fn close_idle(&self) -> Infallible {
         loop {
-            sleep(LOOKED_AT_EVERY).await;
+            sleep(POLLED_EVERY).await;
             self.forget_idle(now());
         }
     }
@@ -192,7 +192,7 @@ mod tests {
 
     fn callers() -> Callers {
         let native = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
-        Callers::new(Door { native, tls: None, voucher: ImpersonationAuth::new([7; 32]) })
+        Callers::new(ShardConnector { native, tls: None, voucher: ImpersonationAuth::new([7; 32]) })
     }
 
     fn who(user: Option<&str>, number: u32) -> Who {

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use ringmain_access::certificates::UserRules;
-use ringmain_access::wrong_port::{KNOWN_BY_BYTES, Speech, WrongPorts};
+use ringmain_access::wrong_port::{ClientProtocol, PROTOCOL_PREFIX_BYTES, WrongPorts};
 use ringmain_tls::Tls;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsAcceptor;
 
 use super::link::Link;
-use super::server::{HEAD_WITHIN, Sender, closed};
+use super::server::{HEAD_TIMEOUT, Sender, closed};
 use super::socket::{self, Socket};
 use super::traffic;
 
@@ -50,10 +50,10 @@ impl Entrance {
         sender: Sender,
         closing: &mut watch::Receiver<bool>,
     ) -> Option<(Link, Sender)> {
-        let mut first = [0; KNOWN_BY_BYTES];
+        let mut first = [0; PROTOCOL_PREFIX_BYTES];
         let read = tokio::select! {
             biased;
-            read = timeout(HEAD_WITHIN, stream.peek(&mut first)) => read.ok()?,
+            read = timeout(HEAD_TIMEOUT, stream.peek(&mut first)) => read.ok()?,
             () = closed(closing) => return None,
         };
         // A read error recurs on the next read.
@@ -64,13 +64,13 @@ impl Entrance {
                 () = closed(closing) => None,
             };
         }
-        let spoken = Speech::of(first);
-        if let Some(spoken) = spoken.filter(|&spoken| spoken != Speech::Http) {
+        let spoken = ClientProtocol::of(first);
+        if let Some(spoken) = spoken.filter(|&spoken| spoken != ClientProtocol::Http) {
             let mut wrong_ports = self.wrong_ports.lock().unwrap_or_else(PoisonError::into_inner);
-            wrong_ports.tell(traffic::now() - self.began, Speech::Http, spoken);
+            wrong_ports.tell(traffic::now() - self.began, ClientProtocol::Http, spoken);
         }
         // Other clients understand a rejection. A Kafka client reads the word HTTP as a length and allocates a gigabyte.
-        if spoken == Some(Speech::Kafka) {
+        if spoken == Some(ClientProtocol::Kafka) {
             return None;
         }
         if self.tls.as_ref().is_some_and(|tls| tls.is_required()) {
@@ -94,7 +94,7 @@ async fn agree(
             let presented = encrypted.get_ref().1.peer_certificates().and_then(|presented| presented.first());
             let sender = Sender {
                 is_encrypted: true,
-                lacks_certificate: tls.asks_clients() && presented.is_none(),
+                lacks_certificate: tls.requires_client_certificate() && presented.is_none(),
                 user: user_rules.zip(presented).and_then(|(rules, presented)| rules.user_of(presented)),
                 ..sender
             };
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn who_stops_in_the_middle_of_a_handshake_keeps_nobody_waiting() {
+    fn stalled_handshake_blocks_no_other_client() {
         let desk = Desk::new();
         converse(&desk.settings("localhost", None), async |address| {
             let mut silent = Vec::new();
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn who_speaks_without_tls_where_it_is_required_is_told_so() {
+    fn plaintext_client_gets_an_error_when_tls_is_required() {
         let desk = Desk::new();
         let mut settings = desk.settings("localhost", None);
         settings.is_required = true;
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_without_the_certificate_that_is_needed_is_known() {
+    fn client_without_a_required_certificate_is_recognised() {
         let desk = Desk::new();
         let mut settings = desk.settings("localhost", None);
         settings.client_authorities = Some(desk.path("ca.pem"));

@@ -39,7 +39,7 @@ pub(super) async fn answer(
         .begin_request(now(), connections::Request { is_safe: is_safe, is_whole: Arc::clone(&is_whole) });
     let request = request.map(|body| RequestBody { body, is_whole: Arc::clone(&is_whole) });
     let is_gone = async {
-        link.sends_no_more().await;
+        link.wait_for_eof().await;
         sleep(HALF_CLOSED_TIMEOUT).await;
     };
     let result = tokio::select! {
@@ -57,7 +57,7 @@ pub(super) async fn answer(
     if !is_stream {
         return response;
     }
-    let is_over = Box::pin(async move { link.sends_no_more().await });
+    let is_over = Box::pin(async move { link.wait_for_eof().await });
     response.map(|body| Body::new(Events { body, is_over }))
 }
 
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_for_something_to_happen_has_to_be_there() {
+    fn long_poll_requires_the_client_to_stay_connected() {
         let router = Router::new().route("/", get(pending::<&'static str>));
         converse(router, |address| async move {
             let mut client = TcpStream::connect(address).await.unwrap();

@@ -49,8 +49,8 @@ use std::thread::{Builder, JoinHandle};
 
 use tokio::sync::{mpsc, watch};
 
-use self::body::BodyRoom;
-use self::callers::{Caller, Callers, Door};
+use self::body::BodyBudget;
+use self::callers::{Caller, Callers, ShardConnector};
 use self::entrance::Entrance;
 use self::guard::Names;
 use self::logins::Logins;
@@ -112,13 +112,13 @@ struct App {
     node: Caller,
     /// A separate node caller for authentication. Responses arrive in request order, and a login must not wait behind requests that involve
     /// other nodes.
-    porter: Caller,
+    auth_caller: Caller,
     callers: Callers,
     logins: Logins,
     traffic: Traffic,
     scrapes: Scrapes,
     sizes: Sizes,
-    body_room: BodyRoom,
+    body_budget: BodyBudget,
     response_budget: ResponseBudget,
     once: Once,
     streams: Arc<Streams>,
@@ -136,16 +136,16 @@ impl App {
         } = options;
         let tls =
             tls.filter(|tls| tls.is_required()).map(|tls| ringmain_client::Tls::from_rustls(tls.itself()));
-        let door = Door { native: reachable(native), tls, voucher: voucher.clone() };
+        let door = ShardConnector { native: reachable(native), tls, voucher: voucher.clone() };
         Self {
             node: door.open_for_node(),
-            porter: door.open_for_node(),
+            auth_caller: door.open_for_node(),
             callers: Callers::new(door),
             logins: Logins::new(user_rules.is_some(), voucher),
             traffic: Traffic::default(),
             scrapes: Scrapes::default(),
             sizes: Sizes::default(),
-            body_room: BodyRoom::of(BODY_BYTES_MAX),
+            body_budget: BodyBudget::of(BODY_BYTES_MAX),
             response_budget: ResponseBudget::of(RESPONSE_BYTES_MAX),
             once: Once::default(),
             streams: Streams::new(connections_max),

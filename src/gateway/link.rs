@@ -33,9 +33,9 @@ impl Link {
     }
 
     /// Waits until a client that awaits its response stops sending. It may be gone, or just have no further request.
-    pub(super) async fn sends_no_more(&self) {
+    pub(super) async fn wait_for_eof(&self) {
         match self {
-            Self::Plain(stream) => socket::sends_no_more(stream).await,
+            Self::Plain(stream) => socket::wait_for_eof(stream).await,
             Self::Encrypted(encrypted) => poll_fn(|context| lock(encrypted).poll_end(context)).await,
         }
     }

@@ -28,7 +28,7 @@ use super::streams::StreamPermit;
 
 pub(super) const EVENT_STREAM: &str = "text/event-stream";
 /// How often a document is checked for changes.
-const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
+const POLLED_EVERY: Duration = Duration::from_secs(1);
 /// After this long without an event, a comment is sent so that proxies keep the connection open.
 pub(super) const SILENT_AT_MOST: Duration = Duration::from_secs(15);
 /// The reconnect delay for a client that cannot be served now.
@@ -85,8 +85,8 @@ fn follow(
         let mut shown = Some(digest(&text));
         let mut is_connected = events.send(None, text).await;
         let mut silent = Duration::ZERO;
-        while is_connected && !events.ended_within(LOOKED_AT_EVERY).await {
-            silent += LOOKED_AT_EVERY;
+        while is_connected && !events.ended_within(POLLED_EVERY).await {
+            silent += POLLED_EVERY;
             let fetched = tokio::select! {
                 fetched = look(Arc::clone(&caller)) => fetched,
                 () = events.ended() => return,
@@ -218,7 +218,7 @@ impl Events {
 
 /// Responds to a client that reconnects during a transient error. Browsers reconnect automatically only as long as they get a stream, and
 /// never after another status.
-pub(super) fn come_again(problem: &Problem) -> Response {
+pub(super) fn reconnect_later(problem: &Problem) -> Response {
     let events = format!("retry: {}\n{}", RECONNECT_DELAY.as_millis(), event_of(problem));
     ([("content-type", EVENT_STREAM), ("cache-control", "no-store")], events).into_response()
 }

@@ -14,7 +14,7 @@ use ringmain_access::login::Demand;
 use super::App;
 use super::callers::{By, Caller, Who};
 use super::connections::Party;
-use super::console::{Sessions, is_for_anybody};
+use super::console::{Sessions, is_public_route};
 use super::guard::is_of_console;
 use super::passwords::{Basic, Passwords, Right, refusal};
 use super::problem::Problem;
@@ -61,10 +61,10 @@ impl Logins {
 /// Authenticates a request and passes it on with its sender's identity.
 pub(super) async fn answer(app: &App, request: Request, next: Next) -> Response {
     let is_of_console = is_of_console(request.method(), request.headers());
-    let mut response = if is_probe(&request) || is_for_anybody(&request) {
+    let mut response = if is_probe(&request) || is_public_route(&request) {
         next.run(request).await
     } else {
-        answer_caller(app, request, next).await
+        serve_caller(app, request, next).await
     };
     if is_of_console && response.status() == StatusCode::UNAUTHORIZED {
         // The console has its own login page, and the browser would prompt as well.
@@ -73,7 +73,7 @@ pub(super) async fn answer(app: &App, request: Request, next: Next) -> Response 
     response
 }
 
-async fn answer_caller(app: &App, mut request: Request, next: Next) -> Response {
+async fn serve_caller(app: &App, mut request: Request, next: Next) -> Response {
     let Some(sender) = request.extensions().get::<Sender>() else { return Problem::bug().into_response() };
     let admitted = identify(app, sender, request.method(), request.headers()).await.and_then(|who| {
         sender.connection.admit(now(), Party::of(who.user.as_ref(), sender.address)).map(|()| who)
@@ -114,7 +114,7 @@ async fn identify(app: &App, sender: &Sender, method: &Method, headers: &HeaderM
         return Ok(Who { user: Some(user), password_stamp: Some(right.stamp.0), address });
     }
     if let Some(login) = Basic::of(headers)? {
-        let right = app.logins.check(&app.porter, sender, &login).await?;
+        let right = app.logins.check(&app.auth_caller, sender, &login).await?;
         return Ok(Who { user: Some(login.user.into()), password_stamp: Some(right.stamp.0), address });
     }
     if sender.user.is_some() {
@@ -138,9 +138,9 @@ async fn find_session(
     headers: &HeaderMap,
 ) -> Result<Option<(Arc<str>, Right)>, Problem> {
     let Some(session) = app.logins.sessions.find(now(), headers) else { return Ok(None) };
-    let porter = app.porter.broker.client().await?;
+    let auth_caller = app.auth_caller.broker.client().await?;
     let mut cached = session.password.lock().await;
-    match app.logins.passwords.confirm(porter, address, (&session.user, ""), &mut cached).await {
+    match app.logins.passwords.confirm(auth_caller, address, (&session.user, ""), &mut cached).await {
         Ok(right) => Ok(Some((Arc::clone(&session.user), right))),
         Err(problem) => {
             if !problem.is_passing() {

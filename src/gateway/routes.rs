@@ -167,7 +167,7 @@ pub(super) const ROUTES: &[Route] = &[
         query: PRODUCE,
         headers: produce::HEADERS,
         takes: &[(JSON, Records::schema), ("application/x-ndjson", String::schema), ("*/*", String::schema)],
-        gives: (&[201], produce::places_schema),
+        gives: (&[201], produce::positions_schema),
         refuses: &[404, 409, 422],
         by: || post(produce::produce),
     },

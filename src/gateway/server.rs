@@ -26,7 +26,7 @@ use super::traffic::now;
 
 /// The timeout for a request head, and for an idle connection. It exceeds the usual 60 s of load balancers, so that the side that sends the
 /// next request closes first.
-pub(super) const HEAD_WITHIN: Duration = Duration::from_secs(90);
+pub(super) const HEAD_TIMEOUT: Duration = Duration::from_secs(90);
 /// The grace period for running requests when the node stops.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
 /// The delay after a failed accept, for example for lack of descriptors.
@@ -126,7 +126,7 @@ async fn attend(
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(HEAD_WITHIN)
+        .header_read_timeout(HEAD_TIMEOUT)
         // A client may half-close before it gets its response.
         .half_close(true)
         .serve_connection(TokioIo::new(link), service);

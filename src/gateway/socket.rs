@@ -74,7 +74,7 @@ fn unless_blocked(result: io::Result<usize>) -> Option<io::Result<usize>> {
 }
 
 /// Waits until a client that awaits its response stops sending. It may be gone, or just have no further request.
-pub(super) async fn sends_no_more(stream: &TcpStream) {
+pub(super) async fn wait_for_eof(stream: &TcpStream) {
     if matches!(stream.peek(&mut [0]).await, Ok(1..)) {
         // The data is the client's next request.
         pending::<()>().await;

@@ -16,14 +16,14 @@ impl Command {
             Self::Create(create) if create.validate_only => return None,
             Self::ProducerIds { .. } => return None,
             Self::Create(create) => format!("topic {:?} created", create.name),
-            Self::Alter(alter) => words_of_settings(alter),
+            Self::Alter(alter) => describe_settings_change(alter),
             Self::AddPartitions(AddPartitions { name, partitions }) => {
                 format!("topic {name:?} has {partitions} partitions")
             }
             Self::Delete(delete) => format!("topic {:?} deleted", delete.name),
-            Self::AlterUser(alter) => words_of_user(alter),
+            Self::AlterUser(alter) => describe_user_change(alter),
             Self::AlterAcls(alter) => return Some(describe_permissions(alter)),
-            Self::AlterQuota(alter) => words_of_quotas(alter),
+            Self::AlterQuota(alter) => describe_quota_change(alter),
             Self::Layout(LayoutChange::Move { moves, throttle, .. }) => {
                 return Some(describe_moves(catalog, moves, *throttle));
             }
@@ -32,14 +32,14 @@ impl Command {
     }
 }
 
-fn words_of_settings(alter: &AlterTopic) -> String {
+fn describe_settings_change(alter: &AlterTopic) -> String {
     let set = alter.set.iter().map(|entry| &entry.key).chain(alter.lists.iter().map(|list| &list.key));
     let keys: Vec<&str> = set.chain(&alter.unset).map(String::as_str).collect();
     let all = if alter.replaces_all { " and all others" } else { "" };
     format!("settings of topic {:?}: {}{all}", alter.name, keys.join(", "))
 }
 
-fn words_of_user(alter: &AlterUser) -> String {
+fn describe_user_change(alter: &AlterUser) -> String {
     let name = &alter.name;
     let is_gone = alter.is_super != Some(true) && alter.logins.iter().all(|(_, kept)| kept.is_none());
     match (alter.is_super, is_gone) {
@@ -68,7 +68,7 @@ fn describe_moves(catalog: &Catalog, moves: &[Move], throttle: Option<u64>) -> D
     Description::list("partitions moved".to_owned(), moves.iter().map(describe).chain(throttle))
 }
 
-fn words_of_quotas(alter: &AlterQuota) -> String {
+fn describe_quota_change(alter: &AlterQuota) -> String {
     let limits = alter.values().map(|(key, rate)| match rate {
         Some(rate) => format!("{key}={rate}"),
         None => format!("removed {key}"),

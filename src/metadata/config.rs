@@ -26,7 +26,7 @@ pub const MAX_MESSAGE_BYTES_LIMIT: u32 = 16 * 1024 * 1024;
 pub const SEGMENT_BYTES_MIN: u64 = 1024 * 1024;
 
 /// The maximum length of a key that is quoted in a message or compared with the known keys. A key can be as long as a request.
-const KEY_BYTES_TOLD_MAX: usize = 64;
+const QUOTED_KEY_BYTES_MAX: usize = 64;
 
 /// The parsed settings of a topic. The defaults are Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -181,7 +181,7 @@ impl SettingsInForce {
     #[must_use]
     pub fn replaced(&self) -> Option<String> {
         let words = || match self.replaced_gone_within_ms() {
-            Some(within_ms) => format!("gone within {}", length_of_time(within_ms)),
+            Some(within_ms) => format!("gone within {}", format_whole_duration(within_ms)),
             None => {
                 let ratio = f64::from(self.compaction.dirty_parts) / 10_000.0;
                 format!("gone once more than {ratio} % of a partition is new; {LAG_MAX} sets a time")
@@ -272,7 +272,7 @@ pub fn check_together(configs: &BTreeMap<String, String>) -> Result<(), String> 
 }
 
 /// Formats a duration in the largest unit that gives a whole number.
-fn length_of_time(ms: u64) -> String {
+fn format_whole_duration(ms: u64) -> String {
     let units = [(86_400_000, "day"), (3_600_000, "hour"), (60_000, "minute"), (1_000, "second")];
     let (count, unit) = units
         .into_iter()
@@ -300,7 +300,7 @@ fn find(key: &str) -> Option<&'static Setting> {
 }
 
 fn unknown(key: &str) -> String {
-    let suggestion = if key.len() <= KEY_BYTES_TOLD_MAX { nearest(key, keys()) } else { None };
+    let suggestion = if key.len() <= QUOTED_KEY_BYTES_MAX { nearest(key, keys()) } else { None };
     let remedy = match suggestion {
         Some(suggestion) => format!("did you mean {suggestion}?"),
         None => {
@@ -312,7 +312,7 @@ fn unknown(key: &str) -> String {
 }
 
 fn shortened(text: &str) -> String {
-    match text.char_indices().nth(KEY_BYTES_TOLD_MAX) {
+    match text.char_indices().nth(QUOTED_KEY_BYTES_MAX) {
         Some((end, _)) => format!("{}\u{2026}", &text[..end]),
         None => text.to_owned(),
     }

@@ -22,7 +22,7 @@ fn code(step: Option<Step>) -> Reason {
 }
 
 #[test]
-fn a_change_is_answered_only_when_every_shard_has_it_and_the_next_waits() {
+fn change_is_acknowledged_only_when_every_shard_has_it_and_the_next_waits() {
     let mut catalog = Catalog::default();
     let mut controller = Controller::new(1);
     controller.handle_command(ORIGIN, create("orders", 2));
@@ -63,7 +63,7 @@ fn when_the_log_stays_full_all_requests_get_a_response_and_the_pending_change_ap
 }
 
 #[test]
-fn who_stops_leading_with_a_change_in_hand_does_not_say_that_nothing_came_of_it() {
+fn controller_that_steps_down_does_not_report_its_pending_change_as_failed() {
     let catalog = Catalog::default();
     let mut controller = Controller::new(1);
     let mut lose_lead = |command| {
@@ -94,7 +94,7 @@ fn what_is_not_allowed_is_refused_before_it_reaches_the_log() {
 }
 
 #[test]
-fn who_means_a_topic_by_its_id_does_not_delete_the_next_of_that_name() {
+fn delete_by_id_spares_a_recreated_topic_of_the_same_name() {
     let mut catalog = Catalog::default();
     let mut controller = Controller::new(1);
     let id = TopicId([2; 16]);
@@ -114,7 +114,7 @@ fn who_means_a_topic_by_its_id_does_not_delete_the_next_of_that_name() {
 }
 
 #[test]
-fn only_known_settings_are_put_back_and_none_is_also_set() {
+fn only_known_settings_can_be_reset_and_none_can_also_be_set() {
     let mut catalog = Catalog::default();
     let mut controller = Controller::new(1);
     let other_version = ConfigEntry { key: "moon.phase".into(), value: "full".into() };
@@ -154,7 +154,7 @@ fn only_known_settings_are_put_back_and_none_is_also_set() {
 }
 
 #[test]
-fn thousands_of_groups_can_have_settings_and_who_sets_too_many_is_told_what_to_do() {
+fn thousands_of_groups_can_have_settings_and_the_limit_error_gives_advice() {
     let setting = |group: u32| ConfigEntry {
         key: format!("consumer.session.timeout.ms:payments-of-department-{group:07}"),
         value: "50000".to_owned(),

@@ -14,7 +14,7 @@ use super::level::Level;
 use crate::coordinator_settings::{GroupSettings, OwnTimes};
 
 /// The maximum number of characters of a value that is quoted in a message.
-const VALUE_CHARS_TOLD_MAX: usize = 64;
+const QUOTED_VALUE_CHARS_MAX: usize = 64;
 
 /// A duration that a group can override.
 #[derive(Debug)]
@@ -59,7 +59,7 @@ impl GroupSetting {
             }
             Ok(_) => Ok(()),
             Err(_) => {
-                let value: String = value.chars().take(VALUE_CHARS_TOLD_MAX).collect();
+                let value: String = value.chars().take(QUOTED_VALUE_CHARS_MAX).collect();
                 Err(format!("Invalid value {value} for configuration {key}: Not a number of type INT"))
             }
         }
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_reads_less_is_told_in_the_way_of_before() {
+    fn older_node_gets_group_settings_in_the_old_format() {
         let mut catalog = Catalog::default();
         catalog.apply(&Change::CreateTopic {
             id: TopicId([1; 16]),

@@ -45,7 +45,7 @@ fn words(behind: &[NodeBehind]) -> String {
 }
 
 /// Returns the message for a full disk; `is_among_others` means that the node belongs to a cluster.
-pub const fn full_disk_words(is_among_others: bool) -> &'static str {
+pub const fn full_disk_message(is_among_others: bool) -> &'static str {
     if is_among_others {
         "the disk is full (df -h), or has no inode left for another file (df -i): until there is room, nodes with room lead \
          the partitions of this one; records are refused where those are no majority"
@@ -55,7 +55,7 @@ pub const fn full_disk_words(is_among_others: bool) -> &'static str {
 }
 
 /// Returns the message for partitions without a leader.
-pub fn leaderless_words(count: u64) -> String {
+pub fn leaderless_message(count: u64) -> String {
     let (partitions, have, take, their) = numbered(count);
     format!(
         "{partitions} {have} no leader and {take} no records; more than half of {their} replicas must be available: start the nodes that \
@@ -73,7 +73,7 @@ pub fn under_replicated_message(count: u64, behind: &[NodeBehind]) -> String {
 }
 
 /// Returns the message for partitions whose local replicas are catching up.
-pub fn catching_up_words(count: u64) -> String {
+pub fn catching_up_message(count: u64) -> String {
     let (partitions, have, ..) = numbered(count);
     format!(
         "{partitions} {have} fewer records here than on other nodes: this node is catching up; stop no other node before it has them"

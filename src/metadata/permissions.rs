@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_is_made_whole_and_once() {
+    fn change_is_applied_atomically_and_once() {
         let mut catalog = Catalog::default();
         let (read, write) = (acl(Operation::Read), acl(Operation::Write));
         let add = AlterAcls { add: vec![read.clone(), read.clone()], ..AlterAcls::default() };
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_shut_out_for_good_and_older_nodes_are_waited_for() {
+    fn permanent_lockout_is_prevented_and_older_nodes_are_waited_for() {
         let mut catalog = Catalog::default();
         let trial = |trial| AlterAcls { trial: Some(trial), ..AlterAcls::default() };
         let refusal = alter(&catalog, trial(true), Level::GROUPS).unwrap_err();

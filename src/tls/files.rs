@@ -37,7 +37,7 @@ pub(super) struct Found {
     pub(super) path: PathBuf,
     pub(super) bytes: Vec<u8>,
     /// Whether the file is world-readable.
-    pub(super) is_open_to_all: bool,
+    pub(super) is_world_readable: bool,
 }
 
 // Omits the contents, which may be a key.
@@ -70,7 +70,7 @@ impl Found {
         if bytes.iter().all(u8::is_ascii_whitespace) {
             return Err(TlsError::new(path, "it is empty", "write the certificate or key into it"));
         }
-        Ok(Self { path: path.to_owned(), bytes, is_open_to_all: about.permissions().mode() & 0o004 != 0 })
+        Ok(Self { path: path.to_owned(), bytes, is_world_readable: about.permissions().mode() & 0o004 != 0 })
     }
 
     fn unreadable(path: &Path, error: &io::Error) -> TlsError {
@@ -116,10 +116,10 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("node.key");
         fs::write(&file, "secret").unwrap();
-        for (mode, is_open_to_all) in [(0o600, false), (0o640, false), (0o644, true)] {
+        for (mode, is_world_readable) in [(0o600, false), (0o640, false), (0o644, true)] {
             fs::set_permissions(&file, fs::Permissions::from_mode(mode)).unwrap();
             let found = Found::read(&file).unwrap();
-            assert_eq!(found.is_open_to_all, is_open_to_all, "{mode:o}");
+            assert_eq!(found.is_world_readable, is_world_readable, "{mode:o}");
             assert!(!format!("{found:?}").contains("secret"));
         }
     }

@@ -13,7 +13,7 @@ use super::certificate::Moment;
 use super::identity::Identity;
 
 /// How long after a renewal the previous certificate stays valid for handshakes that began with it.
-const FORMER_SECONDS: i64 = 60;
+const PREVIOUS_GRACE_SECONDS: i64 = 60;
 
 /// The parsed contents of the TLS files.
 #[derive(Clone, Debug)]
@@ -68,7 +68,7 @@ impl InUse {
             // Only other files have changed.
             before.former.clone()
         } else {
-            let until = before.identity.about.valid_until.min(Moment(now.0 + FORMER_SECONDS));
+            let until = before.identity.about.valid_until.min(Moment(now.0 + PREVIOUS_GRACE_SECONDS));
             Some(Former { certificate: before.certificate().clone(), until })
         };
         let loaded = Arc::new(Loaded { former, ..loaded });

@@ -117,7 +117,7 @@ impl Tls {
         let files = Files::read(settings)?;
         let now = Moment::from(now);
         let loaded = files.load(&provider, node, now)?;
-        files.warn_of_open_ones();
+        files.warn_if_world_readable();
         let standing = Standing::default();
         standing.tell(loaded.identity.about.valid_until.days_from(now), false);
         let in_use = Arc::new(InUse::new(loaded));
@@ -214,7 +214,7 @@ impl Tls {
     }
 
     /// Whether clients need a certificate.
-    pub const fn asks_clients(&self) -> bool {
+    pub const fn requires_client_certificate(&self) -> bool {
         self.settings.client_authorities.is_some()
     }
 
@@ -273,11 +273,11 @@ impl Files {
         Ok(Loaded { identity, former: None, clients, nodes })
     }
 
-    fn warn_of_open_ones(&self) {
+    fn warn_if_world_readable(&self) {
         // If the key is in the certificate file, that file is secret too.
         let secret =
             self.key.iter().chain(&self.password).chain(self.key.is_none().then_some(&self.certificate));
-        for file in secret.filter(|file| file.is_open_to_all) {
+        for file in secret.filter(|file| file.is_world_readable) {
             let path = file.path.display();
             tracing::warn!("{path}: every user of this host may read that secret; chmod o-r {path}");
         }

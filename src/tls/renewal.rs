@@ -23,7 +23,7 @@ pub(super) struct Watch {
 #[derive(Debug)]
 struct Refused {
     found: Digest,
-    is_told: bool,
+    is_reported: bool,
 }
 
 impl Watch {
@@ -34,9 +34,9 @@ impl Watch {
     /// Records unusable contents and returns whether to log them. They are logged once, when they are unchanged since the previous check.
     fn refuse(&mut self, found: Digest) -> bool {
         match &mut self.refused {
-            Some(refused) if refused.found == found => !std::mem::replace(&mut refused.is_told, true),
+            Some(refused) if refused.found == found => !std::mem::replace(&mut refused.is_reported, true),
             _ => {
-                self.refused = Some(Refused { found, is_told: false });
+                self.refused = Some(Refused { found, is_reported: false });
                 false
             }
         }
@@ -52,7 +52,7 @@ impl Tls {
             Ok(files) => {
                 let found = digest_of(&files);
                 let load =
-                    || files.load(&self.provider, self.node, now).inspect(|_| files.warn_of_open_ones());
+                    || files.load(&self.provider, self.node, now).inspect(|_| files.warn_if_world_readable());
                 (found, (found != watch.taken).then(load))
             }
             Err(error) => (digest(&[error.to_string().as_bytes()]), Some(Err(error))),
@@ -71,7 +71,7 @@ impl Tls {
                 }
             }
         }
-        let is_refused = watch.refused.as_ref().is_some_and(|refused| refused.is_told);
+        let is_refused = watch.refused.as_ref().is_some_and(|refused| refused.is_reported);
         self.standing.tell(self.in_use.get().identity.about.valid_until.days_from(now), is_refused);
     }
 

@@ -44,7 +44,7 @@ fn pass(from: &mut Connection, to: &mut Connection) -> Result<(), rustls::Error>
 }
 
 #[test]
-fn what_is_issued_is_taken_for_its_hosts_alone() {
+fn issued_certificate_is_valid_only_for_its_hosts() {
     let desk = Desk::new();
     let tls = load(&desk.settings("127.0.0.1", None)).unwrap();
     let shown = meet(tls.server(), desk.client(None), "127.0.0.1").unwrap();
@@ -74,7 +74,7 @@ fn an_authority_is_used_again_with_its_own_key() {
 }
 
 #[test]
-fn clients_show_a_certificate_where_that_is_asked_for() {
+fn clients_present_a_certificate_when_required() {
     let desk = Desk::new();
     let client = desk.issue(&someone());
     let mut settings = desk.settings("localhost", None);
@@ -94,7 +94,7 @@ fn clients_show_a_certificate_where_that_is_asked_for() {
 }
 
 #[test]
-fn nodes_know_each_other_by_their_numbers_and_clients_are_none() {
+fn nodes_identify_each_other_by_id_and_clients_are_not_nodes() {
     let desk = Desk::new();
     let node = |number: u32| {
         let mut settings = desk.settings("localhost", Some(number));
@@ -112,7 +112,7 @@ fn nodes_know_each_other_by_their_numbers_and_clients_are_none() {
 }
 
 #[test]
-fn a_node_has_the_certificate_of_that_node() {
+fn node_certificate_must_match_the_node_id() {
     let desk = Desk::new();
     let told = |node: Option<u32>| {
         let mut settings = desk.settings("localhost", node);
@@ -157,7 +157,7 @@ fn new_files_are_taken_when_they_fit_together() {
 }
 
 #[test]
-fn new_authorities_of_clients_count_at_once() {
+fn new_client_authorities_apply_immediately() {
     let desk = Desk::new();
     let mut settings = desk.settings("localhost", None);
     settings.client_authorities = Some(desk.put("clients.pem", &fs::read(desk.path("ca.pem")).unwrap()));
@@ -172,7 +172,7 @@ fn new_authorities_of_clients_count_at_once() {
 }
 
 #[test]
-fn a_replaced_certificate_is_that_of_this_node_for_a_minute_and_no_longer() {
+fn replaced_certificate_identifies_this_node_for_only_one_minute() {
     let desk = Desk::new();
     let former = desk.issue(&broker("localhost", None));
     let tls = load(&desk.put_pair("node", &former)).unwrap();
@@ -221,7 +221,7 @@ fn keys_are_read_in_all_forms_that_programs_write() {
 }
 
 #[test]
-fn files_that_cannot_be_used_are_told_with_what_to_do() {
+fn unusable_files_are_reported_with_a_remedy() {
     let desk = Desk::new();
     for (certificate, key, password, words) in [
         (

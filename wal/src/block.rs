@@ -37,7 +37,7 @@ pub fn aligned_zeroes(bytes: usize) -> BytesMut {
 
 /// Returns an empty buffer that starts on a block boundary and holds `bytes` without reallocating.
 #[must_use]
-pub fn aligned_room(bytes: usize) -> BytesMut {
+pub fn aligned_with_capacity(bytes: usize) -> BytesMut {
     let mut buffer = BytesMut::with_capacity(bytes + BLOCK_BYTES);
     let ahead = buffer.as_ptr().addr().wrapping_neg() % BLOCK_BYTES;
     buffer.resize(ahead, 0);

@@ -19,7 +19,7 @@ pub const SLOT_BYTES: usize = BLOCK_BYTES;
 pub const FORMAT_VERSION: u32 = 1;
 
 const MAGIC: [u8; 8] = *b"RINGMAIN";
-const CRC_PLACE: usize = SLOT_BYTES - 4;
+const CRC_FIELD_OFFSET: usize = SLOT_BYTES - 4;
 
 /// The identity and current generation of a data directory. View: node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,8 +72,8 @@ impl Superblock {
         put(&mut bytes, 56, &self.write_number.to_le_bytes());
         put(&mut bytes, 64, &self.generation.0.to_le_bytes());
         put(&mut bytes, 68, &self.shards.to_le_bytes());
-        let crc = crc32c::crc32c(&bytes[..CRC_PLACE]);
-        put(&mut bytes, CRC_PLACE, &crc.to_le_bytes());
+        let crc = crc32c::crc32c(&bytes[..CRC_FIELD_OFFSET]);
+        put(&mut bytes, CRC_FIELD_OFFSET, &crc.to_le_bytes());
         bytes
     }
 }
@@ -141,7 +141,9 @@ pub fn decode(bytes: &[u8], slot: usize) -> Result<Superblock, SuperblockError> 
     if !bytes.starts_with(&MAGIC) {
         return Err(SuperblockError::WrongMagic);
     }
-    if bytes.len() != SLOT_BYTES || crc32c::crc32c(&bytes[..CRC_PLACE]) != u32_at(bytes, CRC_PLACE) {
+    if bytes.len() != SLOT_BYTES
+        || crc32c::crc32c(&bytes[..CRC_FIELD_OFFSET]) != u32_at(bytes, CRC_FIELD_OFFSET)
+    {
         return Err(SuperblockError::Damaged);
     }
     let found = u32_at(bytes, 8);
@@ -210,7 +212,9 @@ mod tests {
     #[test]
     fn every_flipped_bit_is_noticed() {
         let [a, b] = slots(2);
-        for bit in (0..SLOT_BYTES * 8).filter(|bit| *bit < 1024 || bit % 97 == 0 || *bit >= CRC_PLACE * 8) {
+        for bit in
+            (0..SLOT_BYTES * 8).filter(|bit| *bit < 1024 || bit % 97 == 0 || *bit >= CRC_FIELD_OFFSET * 8)
+        {
             let mut flipped = a.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
             assert_eq!(choose(&flipped, &b), Ok(sample(1)), "bit {bit}");
@@ -229,8 +233,8 @@ mod tests {
         let foreign = vec![b'x'; SLOT_BYTES];
         let mut newer = a.clone();
         put(&mut newer, 8, &2_u32.to_le_bytes());
-        let crc = crc32c::crc32c(&newer[..CRC_PLACE]);
-        put(&mut newer, CRC_PLACE, &crc.to_le_bytes());
+        let crc = crc32c::crc32c(&newer[..CRC_FIELD_OFFSET]);
+        put(&mut newer, CRC_FIELD_OFFSET, &crc.to_le_bytes());
 
         assert_eq!(choose(&zero, &zero), Err(SuperblockError::Empty));
         assert_eq!(choose(&foreign, &foreign), Err(SuperblockError::WrongMagic));

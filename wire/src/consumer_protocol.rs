@@ -30,14 +30,17 @@ pub fn encode_keeping<'a>(topics: impl ExactSizeIterator<Item = &'a str>, kept: 
     topics.for_each(|topic| put_text(&mut bytes, topic));
     put_count(&mut bytes, KEEPING.len());
     bytes.extend(KEEPING);
-    put_shares(&mut bytes, kept.iter().map(|(topic, partitions)| (topic.as_str(), partitions.as_slice())));
+    put_topic_partitions(
+        &mut bytes,
+        kept.iter().map(|(topic, partitions)| (topic.as_str(), partitions.as_slice())),
+    );
     bytes
 }
 
 /// The inverse of `encode_keeping`. Returns `None` for any other member, which may already have revoked the partitions that it reports as
 /// owned.
 pub fn decode_kept(bytes: &[u8]) -> Option<Shares> {
-    let mut reader = Reader::behind_version(bytes)?;
+    let mut reader = Reader::after_version(bytes)?;
     for _ in 0..reader.number()? {
         reader.text()?;
     }
@@ -46,14 +49,14 @@ pub fn decode_kept(bytes: &[u8]) -> Option<Shares> {
 
 /// Decodes the topics that a member subscribes to. Returns `None` if the bytes are not a subscription.
 pub fn decode_subscription(bytes: &[u8]) -> Option<Vec<&str>> {
-    let mut reader = Reader::behind_version(bytes)?;
+    let mut reader = Reader::after_version(bytes)?;
     (0..reader.number()?).map(|_| reader.text()).collect()
 }
 
 /// Decodes the partitions that a member owns and keeps consuming while it joins; empty if it reports none. Returns `None` if the bytes are
 /// not a subscription.
 pub fn decode_owned(bytes: &[u8]) -> Option<Shares> {
-    let mut reader = Reader::behind_version(bytes)?;
+    let mut reader = Reader::after_version(bytes)?;
     for _ in 0..reader.number()? {
         reader.text()?;
     }
@@ -67,7 +70,7 @@ pub fn encode_assignment<'a>(
     shares: impl ExactSizeIterator<Item = (&'a str, &'a [PartitionIndex])>,
 ) -> Vec<u8> {
     let mut bytes = 0_i16.to_be_bytes().to_vec();
-    put_shares(&mut bytes, shares);
+    put_topic_partitions(&mut bytes, shares);
     bytes.extend(NOTHING);
     bytes
 }
@@ -77,12 +80,12 @@ pub fn decode_assignment(bytes: &[u8]) -> Option<Shares> {
     if bytes.is_empty() {
         return Some(Shares::new());
     }
-    Reader::behind_version(bytes)?.shares()
+    Reader::after_version(bytes)?.shares()
 }
 
 /// Appends to a native member's assignment the partitions that it gets once others have revoked them.
 pub fn add_promised(assignment: &mut Vec<u8>, promised: &Shares) {
-    put_shares(
+    put_topic_partitions(
         assignment,
         promised.iter().map(|(topic, partitions)| (topic.as_str(), partitions.as_slice())),
     );
@@ -90,7 +93,7 @@ pub fn add_promised(assignment: &mut Vec<u8>, promised: &Shares) {
 
 /// Decodes what `add_promised` appended, or returns `None` if there is nothing.
 pub fn decode_promised(assignment: &[u8]) -> Option<Shares> {
-    let mut reader = Reader::behind_version(assignment)?;
+    let mut reader = Reader::after_version(assignment)?;
     reader.shares()?;
     reader.bytes()?;
     reader.shares()
@@ -98,7 +101,7 @@ pub fn decode_promised(assignment: &[u8]) -> Option<Shares> {
 
 /// Returns whether an assignor has added user data to an assignment, which members may depend on.
 pub fn has_user_data(assignment: &[u8]) -> bool {
-    let Some(mut reader) = Reader::behind_version(assignment) else { return false };
+    let Some(mut reader) = Reader::after_version(assignment) else { return false };
     reader.shares().is_some() && reader.bytes().is_some_and(|data| !data.is_empty())
 }
 
@@ -108,7 +111,7 @@ const NOTHING: [u8; 4] = (-1_i32).to_be_bytes();
 /// The user data of a native member that keeps partitions.
 const KEEPING: &[u8] = b"keeps";
 
-fn put_shares<'a>(
+fn put_topic_partitions<'a>(
     bytes: &mut Vec<u8>,
     shares: impl ExactSizeIterator<Item = (&'a str, &'a [PartitionIndex])>,
 ) {
@@ -134,7 +137,7 @@ fn put_text(bytes: &mut Vec<u8>, text: &str) {
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
-    fn behind_version(bytes: &'a [u8]) -> Option<Self> {
+    fn after_version(bytes: &'a [u8]) -> Option<Self> {
         bytes.get(2..).map(Self)
     }
 

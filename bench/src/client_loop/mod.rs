@@ -526,7 +526,7 @@ impl ReaderState {
         if self.part.measured {
             match done {
                 None => ledger.handle_consumed(stamp.due, now, bytes),
-                Some(done) => ledger.handle_worked_off(stamp.due, (now, done), bytes),
+                Some(done) => ledger.handle_processed(stamp.due, (now, done), bytes),
             }
         }
         self.reader.handle_record(stamp.stream, stamp.sequence)

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Processing state of all consumers in a run. Times are nanoseconds since the run began.
 #[derive(Debug)]
 pub(super) struct Working {
-    nanoseconds_a_record: u64,
+    nanoseconds_per_record: u64,
     /// When each consumer finishes processing its records.
     done_at: BTreeMap<usize, u64>,
     /// Connections whose next request is delayed, ordered by send time.
@@ -15,13 +15,17 @@ pub(super) struct Working {
 impl Working {
     /// Creates the state for consumers that each process `rate` records per second.
     pub(super) fn new(rate: f64) -> Self {
-        Self { nanoseconds_a_record: (1e9 / rate) as u64, done_at: BTreeMap::new(), waiting: BTreeSet::new() }
+        Self {
+            nanoseconds_per_record: (1e9 / rate) as u64,
+            done_at: BTreeMap::new(),
+            waiting: BTreeSet::new(),
+        }
     }
 
     /// Handles a record received by `consumer`. Returns when the consumer finishes processing it.
     pub(super) fn handle_record(&mut self, now: u64, consumer: usize) -> u64 {
         let done_at = self.done_at.entry(consumer).or_default();
-        *done_at = now.max(*done_at) + self.nanoseconds_a_record;
+        *done_at = now.max(*done_at) + self.nanoseconds_per_record;
         *done_at
     }
 

@@ -3,13 +3,13 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::process::Halts;
+use crate::process::ProcessSuspender;
 
 /// A wish that a run end early. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct Stop {
     requested: Arc<AtomicBool>,
-    halts: Halts,
+    halts: ProcessSuspender,
     topics: Arc<Mutex<Vec<String>>>,
 }
 
@@ -47,7 +47,7 @@ impl Stop {
     }
 
     /// Who stands still until the end.
-    pub(crate) fn halts(&self) -> &Halts {
+    pub(crate) fn halts(&self) -> &ProcessSuspender {
         &self.halts
     }
 

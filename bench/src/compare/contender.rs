@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use crate::clock::Stopwatch;
 use crate::generator::MeasureError;
-use crate::process::{Halts, listening_at_any};
+use crate::process::{ProcessSuspender, listening_at_any};
 use crate::scenario::Scenario;
 use crate::target::{self, Target, TargetError, TargetUrl};
 
 /// How long a broker may take to serve again after being suspended; the nodes of a cluster have to reconnect.
-const AWAKE_WITHIN: Duration = Duration::from_secs(60);
-const LOOKED_AT_EVERY: Duration = Duration::from_millis(200);
+const AWAKE_TIMEOUT: Duration = Duration::from_secs(60);
+const POLLED_EVERY: Duration = Duration::from_millis(200);
 
 /// A target and its display name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub struct Contender {
 #[derive(Debug)]
 pub(super) struct Halted {
     pids: Vec<Vec<u32>>,
-    halts: Halts,
+    halts: ProcessSuspender,
 }
 
 impl Halted {
@@ -35,7 +35,7 @@ impl Halted {
     pub(super) fn find(
         contenders: &[Contender],
         scenario: &Scenario,
-        halts: &Halts,
+        halts: &ProcessSuspender,
     ) -> Result<Self, MeasureError> {
         let mut pids = Vec::with_capacity(contenders.len());
         for contender in contenders {
@@ -76,7 +76,7 @@ impl Drop for Halted {
 #[derive(Debug)]
 pub(super) struct Running<'a> {
     pids: &'a [u32],
-    halts: &'a Halts,
+    halts: &'a ProcessSuspender,
 }
 
 impl Drop for Running<'_> {
@@ -105,8 +105,8 @@ pub(super) fn open_awake(url: &TargetUrl, scenario: &Scenario) -> Result<Box<dyn
                 // Topics are numbered per target, so the run gets a fresh target with no topics.
                 return target::open(url.clone(), &scenario.produce_options());
             }
-            Err(error) if began.elapsed() > AWAKE_WITHIN => return Err(error),
-            Err(_) => std::thread::sleep(LOOKED_AT_EVERY),
+            Err(error) if began.elapsed() > AWAKE_TIMEOUT => return Err(error),
+            Err(_) => std::thread::sleep(POLLED_EVERY),
         }
     }
 }

@@ -49,7 +49,7 @@ pub struct CompareOptions {
 
 /// Progress of a comparison, reported at the start of each slot.
 #[derive(Clone, Debug, PartialEq)]
-pub struct SlotBegins {
+pub struct SlotStart {
     /// The target being measured.
     pub target: String,
     /// The round, starting at 1; 0 during warm-up.
@@ -61,9 +61,9 @@ pub struct SlotBegins {
 }
 
 /// Receives progress updates during a comparison.
-pub trait Audience {
+pub trait CompareObserver {
     /// Called when a slot begins.
-    fn slot(&mut self, slot: SlotBegins);
+    fn slot(&mut self, slot: SlotStart);
     /// Called once per second during a slot.
     fn pulse(&mut self, pulse: Pulse);
 }
@@ -75,7 +75,7 @@ pub trait Audience {
 pub fn compare(
     options: &CompareOptions,
     stop: &Stop,
-    observer: &mut dyn Audience,
+    observer: &mut dyn CompareObserver,
 ) -> Result<Comparison, MeasureError> {
     options.scenario.check()?;
     if !(1..=1_000).contains(&options.rounds) || options.contenders.is_empty() {
@@ -126,14 +126,14 @@ fn measure_slot(
     round: u32,
     halted: &Halted,
     stop: &Stop,
-    observer: &mut dyn Audience,
+    observer: &mut dyn CompareObserver,
 ) -> Result<Option<Slot>, MeasureError> {
     let mut attempts = 0;
     let mut before = None;
     loop {
         attempts += 1;
         let (target, rounds) = (turn.name().to_owned(), options.rounds);
-        observer.slot(SlotBegins { target, round, rounds, attempt: attempts });
+        observer.slot(SlotStart { target, round, rounds, attempt: attempts });
         let run = measure_once(options, turn, halted, stop, observer)?;
         if stop.is_requested() {
             return Ok(None);
@@ -184,7 +184,7 @@ fn measure_once(
     turn: &Turn<'_>,
     halted: &Halted,
     stop: &Stop,
-    observer: &mut dyn Audience,
+    observer: &mut dyn CompareObserver,
 ) -> Result<Run, MeasureError> {
     let mut measurement = Measurement {
         scenario: options.scenario.clone(),

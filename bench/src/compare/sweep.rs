@@ -1,6 +1,6 @@
 //! Repeats a comparison for several values of one scenario key, to show how cost scales.
 
-use super::{Audience, CompareOptions, SlotBegins, compare};
+use super::{CompareObserver, CompareOptions, SlotStart, compare};
 use crate::client_loop::{Pulse, Stop};
 use crate::generator::MeasureError;
 use crate::result::{Comparison, Point, Sweep};
@@ -24,7 +24,7 @@ pub struct SweepOptions {
 pub fn sweep(
     options: &SweepOptions,
     stop: &Stop,
-    observer: &mut dyn Audience,
+    observer: &mut dyn CompareObserver,
 ) -> Result<Sweep, MeasureError> {
     let steps = options.steps()?;
     let mut sweep = Sweep {
@@ -78,13 +78,13 @@ impl SweepOptions {
 
 /// Adds the current parameter value to each slot notification.
 struct At<'a> {
-    audience: &'a mut dyn Audience,
+    audience: &'a mut dyn CompareObserver,
     place: &'a str,
 }
 
-impl Audience for At<'_> {
-    fn slot(&mut self, slot: SlotBegins) {
-        self.audience.slot(SlotBegins { target: format!("{}, {}", self.place, slot.target), ..slot });
+impl CompareObserver for At<'_> {
+    fn slot(&mut self, slot: SlotStart) {
+        self.audience.slot(SlotStart { target: format!("{}, {}", self.place, slot.target), ..slot });
     }
 
     fn pulse(&mut self, pulse: Pulse) {

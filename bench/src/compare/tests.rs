@@ -9,8 +9,8 @@ use crate::result::Integrity;
 
 struct Heard(Vec<String>);
 
-impl Audience for Heard {
-    fn slot(&mut self, slot: SlotBegins) {
+impl CompareObserver for Heard {
+    fn slot(&mut self, slot: SlotStart) {
         self.0.push(format!("{} {}", slot.round, slot.target));
     }
 
@@ -75,8 +75,8 @@ fn targets_take_turns_and_only_the_one_that_is_measured_runs() {
         sleepers: &'a [Sleeper; 2],
         seen: Vec<[bool; 2]>,
     }
-    impl Audience for Watching<'_> {
-        fn slot(&mut self, _slot: SlotBegins) {
+    impl CompareObserver for Watching<'_> {
+        fn slot(&mut self, _slot: SlotStart) {
             // No target runs between slots.
             self.seen.push(self.sleepers.each_ref().map(|sleeper| sleeper.comes_to(true)));
         }

@@ -1,7 +1,7 @@
 //! Warms up each target before the first round, until its speed is stable. A JVM broker compiles its hot code at run time: one achieved a
 //! quarter of its fifth run's throughput in its first run.
 
-use super::{Audience, CompareOptions, Halted, SlotBegins, Turn, measure_once};
+use super::{CompareObserver, CompareOptions, Halted, SlotStart, Turn, measure_once};
 use crate::client_loop::Stop;
 use crate::result::{Figure, Run};
 use crate::scenario::Scenario;
@@ -9,7 +9,7 @@ use crate::scenario::Scenario;
 /// Maximum duration of a warm-up run.
 const SECONDS_MAX: f64 = 5.0;
 /// Two runs agree if their figures differ by at most this fraction.
-const APART_MAX: f64 = 0.1;
+const RELATIVE_DIFFERENCE_MAX: f64 = 0.1;
 
 /// Runs the scenario on each contender until two consecutive runs agree, and returns a note for the report per contender. A contender that
 /// fails here reports the failure in its own slot.
@@ -17,7 +17,7 @@ pub(super) fn warm_up(
     options: &CompareOptions,
     halted: &Halted,
     stop: &Stop,
-    observer: &mut dyn Audience,
+    observer: &mut dyn CompareObserver,
 ) -> Vec<Option<String>> {
     let duration_seconds = options.scenario.duration_seconds.min(SECONDS_MAX);
     let scenario = Scenario { duration_seconds, warm_up_seconds: 0.0, ..options.scenario.clone() };
@@ -26,7 +26,7 @@ pub(super) fn warm_up(
         let turn = Turn::Contender(index, contender);
         let mut before: Option<Run> = None;
         for runs in 1..=options.warm_up_runs_max {
-            observer.slot(SlotBegins {
+            observer.slot(SlotStart {
                 target: turn.name().to_owned(),
                 round: 0,
                 rounds: options.rounds,
@@ -53,7 +53,9 @@ pub(super) fn warm_up(
 fn agree(first: &Run, second: &Run) -> bool {
     [Figure::RecordsPerSecond, Figure::AckP50Us].into_iter().all(|figure| {
         let both = figure.of(first).zip(figure.of(second));
-        both.is_none_or(|(first, second)| (first - second).abs() <= APART_MAX * first.max(second))
+        both.is_none_or(|(first, second)| {
+            (first - second).abs() <= RELATIVE_DIFFERENCE_MAX * first.max(second)
+        })
     })
 }
 

@@ -20,7 +20,7 @@ use crate::traffic::Traffic;
 pub use error::MeasureError;
 
 /// No further topic deletion starts once this much time has passed since the first.
-const DELETED_WITHIN: Duration = Duration::from_secs(5);
+const TOPIC_DELETION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Counter that distinguishes the runs of one process.
 static RUNS: AtomicU32 = AtomicU32::new(0);
@@ -72,7 +72,7 @@ pub fn measure(
     let stages = if measurement.stages { Some(target.stage_counts()?) } else { None };
     let mut topics = Vec::new();
     let measured = measure_on_topics(target, measurement, stages, &mut topics, stop, pulse);
-    let left = delete_topics(target, &topics, DELETED_WITHIN);
+    let left = delete_topics(target, &topics, TOPIC_DELETION_TIMEOUT);
     stop.forget_topics();
     match measured {
         Ok(mut run) => {

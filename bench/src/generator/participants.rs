@@ -30,7 +30,7 @@ pub(super) fn assemble(
     let mut producers = Vec::new();
     let mut routes = Vec::with_capacity(scenario.producers as usize);
     for producer in 0..scenario.producers as usize {
-        let places = places_of_producer(scenario, &places, producer);
+        let places = partitions_of_producer(scenario, &places, producer);
         routes.push(connect_producer(target, &places, &mut producers)?);
     }
     for idle in 0..scenario.idle_connections as usize {
@@ -54,7 +54,7 @@ fn places(topic: u32, owners: &[SocketAddr]) -> impl Iterator<Item = Place> {
 }
 
 /// Returns a producer's partitions. With keys, that is all of them; without, they are assigned round-robin, at least one per producer.
-fn places_of_producer(scenario: &Scenario, places: &[Place], producer: usize) -> Vec<Place> {
+fn partitions_of_producer(scenario: &Scenario, places: &[Place], producer: usize) -> Vec<Place> {
     if scenario.keys != Keys::None {
         return places.to_vec();
     }
@@ -130,7 +130,7 @@ mod tests {
         let places: Vec<Place> =
             places(0, &vec!["127.0.0.1:1".parse().unwrap(); partitions as usize]).collect();
         let of_producer = |producer| {
-            let places = places_of_producer(&scenario, &places, producer);
+            let places = partitions_of_producer(&scenario, &places, producer);
             places.iter().map(|(partition, _)| partition.index).collect()
         };
         (0..producers as usize).map(of_producer).collect()

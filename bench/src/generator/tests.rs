@@ -9,7 +9,7 @@ use super::*;
 use crate::result::{Content, Document, Integrity};
 use crate::scenario::{Keys, RecordBytes};
 use crate::target::{self, TargetError};
-use broker::{Honesty, PARTITIONS, start_broker};
+use broker::{BrokerBehavior, PARTITIONS, start_broker};
 
 /// 110 records, 10 of them in the warm-up.
 fn scenario() -> Scenario {
@@ -48,7 +48,7 @@ fn run(address: SocketAddr, scenario: Scenario) -> Run {
 
 #[test]
 fn an_honest_broker_is_found_honest_and_left_clean() {
-    let (address, stored) = start_broker(Honesty::Honest);
+    let (address, stored) = start_broker(BrokerBehavior::Honest);
     let run = run(address, scenario());
     let requests = &run.requests;
     assert_eq!((requests.sent, requests.acknowledged, requests.refused), (110, 110, 0));
@@ -73,8 +73,11 @@ fn an_honest_broker_is_found_honest_and_left_clean() {
 #[test]
 fn a_broker_that_loses_doubles_or_reorders_is_caught_live_and_afterwards() {
     let of = |lost, duplicated, out_of_order| (lost, duplicated, out_of_order);
-    let cases =
-        [(Honesty::Forgets, of(1, 0, 0)), (Honesty::Repeats, of(0, 1, 0)), (Honesty::Swaps, of(0, 0, 1))];
+    let cases = [
+        (BrokerBehavior::Forgets, of(1, 0, 0)),
+        (BrokerBehavior::Repeats, of(0, 1, 0)),
+        (BrokerBehavior::Swaps, of(0, 0, 1)),
+    ];
     for (honesty, wanted) in cases {
         for consumers in [0, 1] {
             let (address, _) = start_broker(honesty);
@@ -89,7 +92,7 @@ fn a_broker_that_loses_doubles_or_reorders_is_caught_live_and_afterwards() {
 
 #[test]
 fn refusals_are_counted_by_name_and_not_as_throughput() {
-    let (address, _) = start_broker(Honesty::Refuses);
+    let (address, _) = start_broker(BrokerBehavior::Refuses);
     let run = run(address, scenario());
     assert_eq!(run.requests.refused, 110 / 3);
     assert_eq!(run.requests.errors.get("over_budget"), Some(&(110 / 3)));
@@ -102,7 +105,7 @@ const PRODUCED_BEFORE_STOP: usize = 300;
 
 #[test]
 fn an_interrupted_run_reports_what_there_is_and_deletes_its_topic() {
-    let (address, stored) = start_broker(Honesty::Honest);
+    let (address, stored) = start_broker(BrokerBehavior::Honest);
     let stop = Stop::default();
     let interrupter = {
         let (stop, stored) = (stop.clone(), std::sync::Arc::clone(&stored));
@@ -132,7 +135,7 @@ fn topics_that_there_is_no_time_to_delete_are_named() {
 
 #[test]
 fn a_topic_that_is_gone_is_no_reason_to_complain() {
-    let (address, stored) = start_broker(Honesty::Honest);
+    let (address, stored) = start_broker(BrokerBehavior::Honest);
     let url = address.to_string().parse().unwrap();
     let mut target = target::open(url, &Scenario::default().produce_options()).unwrap();
     target.create_topic("one", PARTITIONS as u32).unwrap();
@@ -146,7 +149,7 @@ fn a_topic_that_is_gone_is_no_reason_to_complain() {
 fn a_topic_that_was_there_before_or_not_allowed_is_left_alone_and_one_that_may_be_there_is_deleted() {
     use ringmain_wire::native::errors::ErrorCode::{TimedOut, TopicExists, Unsupported};
     for code in [TopicExists, Unsupported, TimedOut] {
-        let (address, stored) = start_broker(Honesty::CreatesNone(code));
+        let (address, stored) = start_broker(BrokerBehavior::CreatesNone(code));
         let refused = measured(&measurement(&address.to_string(), scenario()), &Stop::default()).unwrap_err();
         assert!(matches!(&refused, MeasureError::Target(TargetError::Refused { .. })), "{refused}");
         assert_eq!(stored.lock().unwrap().deleted, code == TimedOut, "{code:?}");
@@ -155,7 +158,7 @@ fn a_topic_that_was_there_before_or_not_allowed_is_left_alone_and_one_that_may_b
 
 #[test]
 fn a_run_that_fails_says_which_topics_it_leaves() {
-    let (address, _) = start_broker(Honesty::Dies);
+    let (address, _) = start_broker(BrokerBehavior::Dies);
     let failed = measured(&measurement(&address.to_string(), scenario()), &Stop::default()).unwrap_err();
     let MeasureError::Left { error, left } = &failed else { panic!("{failed}") };
     assert!(matches!(**error, MeasureError::Client(_)), "{error}");
@@ -164,8 +167,8 @@ fn a_run_that_fails_says_which_topics_it_leaves() {
 
 #[test]
 fn topics_are_deleted_through_another_node_where_the_first_is_lost() {
-    let (first, lost) = start_broker(Honesty::Honest);
-    let (second, stored) = start_broker(Honesty::Honest);
+    let (first, lost) = start_broker(BrokerBehavior::Honest);
+    let (second, stored) = start_broker(BrokerBehavior::Honest);
     let url = format!("{first},{second}").parse().unwrap();
     let mut target = target::open(url, &Scenario::default().produce_options()).unwrap();
     target.create_topic("one", PARTITIONS as u32).unwrap();
@@ -177,7 +180,7 @@ fn topics_are_deleted_through_another_node_where_the_first_is_lost() {
 
 #[test]
 fn it_is_told_how_fast_a_late_reader_catches_up_and_all_is_read_back() {
-    let (address, _) = start_broker(Honesty::Honest);
+    let (address, _) = start_broker(BrokerBehavior::Honest);
     let run = run(address, Scenario { catch_up_readers: 1, duration_seconds: 0.5, ..scenario() });
     let [read_back, caught_up] = &run.notes[..] else { panic!("{:?}", run.notes) };
     assert!(read_back.starts_with("read back") && caught_up.starts_with("a catch-up reader read"));

@@ -115,7 +115,7 @@ impl Ledger {
             *self.errors.entry(reason).or_default() += 1;
             // Rejecting must not improve a target's latency: these records count as waiting until the end.
             let never = self.measured_until.max(now);
-            sent.dues.iter().for_each(|&due| self.book_wait(due, never));
+            sent.dues.iter().for_each(|&due| self.record_ack_wait(due, never));
             return;
         }
         let records = sent.dues.len() as u64;
@@ -127,7 +127,7 @@ impl Ledger {
             self.series.count_produced(at, records);
         }
         for &due in &sent.dues {
-            self.book_wait(due, now);
+            self.record_ack_wait(due, now);
             if let Some(at) = self.within(due) {
                 self.owed.handle_acknowledged(at);
             }
@@ -142,16 +142,16 @@ impl Ledger {
 
     /// Handles a request that has no response at the end of the run. Its records waited at least until `now`.
     pub(crate) fn handle_unanswered(&mut self, dues: &[u64], now: u64) {
-        dues.iter().for_each(|&due| self.book_wait(due, now));
+        dues.iter().for_each(|&due| self.record_ack_wait(due, now));
     }
 
     /// Handles a due record that is still unsent at the end of the run. It waited at least until `now`.
     pub(crate) fn handle_unsent(&mut self, due: u64, now: u64) {
         self.unsent_records += 1;
-        self.book_wait(due, now);
+        self.record_ack_wait(due, now);
     }
 
-    fn book_wait(&mut self, due: u64, now: u64) {
+    fn record_ack_wait(&mut self, due: u64, now: u64) {
         if let Some(at) = self.within(due) {
             self.send_to_ack.record(now.saturating_sub(due));
             self.series.record(Kind::SendToAck, at, now.saturating_sub(due));
@@ -160,11 +160,11 @@ impl Ledger {
 
     /// A consumer received a record whose key and value have `bytes`.
     pub(crate) fn handle_consumed(&mut self, due: u64, now: u64, bytes: u64) {
-        self.handle_worked_off(due, (now, now), bytes);
+        self.handle_processed(due, (now, now), bytes);
     }
 
     /// Handles a record that a consumer received at `now` and finishes processing at `done`.
-    pub(crate) fn handle_worked_off(&mut self, due: u64, (now, done): (u64, u64), bytes: u64) {
+    pub(crate) fn handle_processed(&mut self, due: u64, (now, done): (u64, u64), bytes: u64) {
         if self.within(done).is_some() {
             self.consumed.add(1, bytes);
         }

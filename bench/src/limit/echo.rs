@@ -28,7 +28,7 @@ pub(super) const RESPONSE_BYTES: usize = 64;
 const GROUP_BYTES_MAX: usize = 1024 * 1024;
 /// Maximum groups that are being written or are durable locally and waiting for followers. The broker's log also keeps writing while
 /// followers catch up.
-const GROUPS_UNANSWERED_MAX: usize = 32;
+const GROUPS_PENDING_MAX: usize = 32;
 /// Buffer size of one receive.
 const RECEIVE_BYTES: usize = 16 * 1024;
 /// Socket operations use the connection index as their token; group writes use the group's sequence number.
@@ -66,7 +66,7 @@ impl EchoSettings {
 
 /// Counters of the work that an echo did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct EchoServed {
+pub(super) struct EchoStats {
     pub(super) requests: u64,
     pub(super) groups: u64,
     pub(super) bytes_written: u64,
@@ -74,7 +74,7 @@ pub(super) struct EchoServed {
 
 /// A running echo server. It exits when all clients have closed their connections.
 pub(super) struct EchoServer {
-    thread: JoinHandle<Result<EchoServed, LimitError>>,
+    thread: JoinHandle<Result<EchoStats, LimitError>>,
 }
 
 impl EchoServer {
@@ -105,7 +105,7 @@ impl EchoServer {
     }
 
     /// Waits for the server thread to exit.
-    pub(super) fn join(self) -> Result<EchoServed, LimitError> {
+    pub(super) fn join(self) -> Result<EchoStats, LimitError> {
         self.thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
 }
@@ -131,7 +131,7 @@ fn serve(
     file: ProbeFile,
     clients: Vec<TcpStream>,
     followers: Vec<TcpStream>,
-) -> Result<EchoServed, LimitError> {
+) -> Result<EchoStats, LimitError> {
     if let Some(cpu) = settings.cpu {
         let mut cpus = CpuSet::new();
         cpus.set(cpu);
@@ -160,7 +160,7 @@ struct Echo {
     oldest_in_flight: u32,
     spare: Vec<Group>,
     position: u64,
-    served: EchoServed,
+    served: EchoStats,
 }
 
 struct EchoConnection {
@@ -204,7 +204,7 @@ impl Echo {
         carrier.provide_receive_buffers(receives, RECEIVE_BYTES).map_err(LimitError::NoRing)?;
         let group_bytes_max = settings.group_bytes_max(file.length());
         let is_alone = sockets.len() == client_count;
-        let groups = if is_alone { settings.groups_in_flight } else { GROUPS_UNANSWERED_MAX };
+        let groups = if is_alone { settings.groups_in_flight } else { GROUPS_PENDING_MAX };
         Ok(Self {
             carrier,
             file,
@@ -219,7 +219,7 @@ impl Echo {
             oldest_in_flight: 0,
             spare: (0..groups).map(|_| Group::new(group_bytes_max)).collect(),
             position: 0,
-            served: EchoServed::default(),
+            served: EchoStats::default(),
         })
     }
 

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::Path;
 
-use super::echo::{EchoServed, EchoServer, EchoSettings, RESPONSE_BYTES};
+use super::echo::{EchoServer, EchoSettings, EchoStats, RESPONSE_BYTES};
 use super::error::LimitError;
 use super::probe_file::ProbeFile;
 use super::{CONNECTIONS_MAX, LimitOptions, replicated};
@@ -111,10 +111,10 @@ impl EchoTarget {
     }
 
     /// Waits for the server to exit, which happens when all connections are closed.
-    pub(super) fn join(&mut self) -> Result<EchoServed, LimitError> {
+    pub(super) fn join(&mut self) -> Result<EchoStats, LimitError> {
         self.sockets.clear();
-        let served = self.server.take().map_or(Ok(EchoServed::default()), EchoServer::join);
-        let followed: Result<Vec<EchoServed>, LimitError> =
+        let served = self.server.take().map_or(Ok(EchoStats::default()), EchoServer::join);
+        let followed: Result<Vec<EchoStats>, LimitError> =
             self.following.drain(..).map(EchoServer::join).collect();
         // Report the leader's error first: it explains the followers' errors.
         let served = served?;

@@ -36,7 +36,7 @@ use crate::traffic::{Load, Route, Traffic};
 pub use batches::BatchCheckReport;
 pub use disk::{Direction, DiskReport, StreamReport};
 pub use driver::Driver;
-use echo::{EchoServed, EchoSettings, RESPONSE_BYTES};
+use echo::{EchoSettings, EchoStats, RESPONSE_BYTES};
 pub(crate) use echo_target::EchoTarget;
 pub use error::LimitError;
 pub use machine::MachineReport;
@@ -320,7 +320,7 @@ fn run_echo(
     file: &ProbeFile,
     scenario: &Scenario,
     duration: Duration,
-) -> Result<(Ledger, EchoServed), LimitError> {
+) -> Result<(Ledger, EchoStats), LimitError> {
     run_on(options, spin, scenario, duration, |settings| EchoTarget::start_on(file.try_clone()?, settings))
 }
 
@@ -331,7 +331,7 @@ fn run_on(
     scenario: &Scenario,
     duration: Duration,
     start: impl FnOnce(EchoSettings) -> Result<EchoTarget, LimitError>,
-) -> Result<(Ledger, EchoServed), LimitError> {
+) -> Result<(Ledger, EchoStats), LimitError> {
     let settings = EchoSettings {
         driver: options.driver,
         connections: scenario.producers as usize,

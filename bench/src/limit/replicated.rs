@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::echo::{EchoServed, EchoServer, EchoSettings};
+use super::echo::{EchoServer, EchoSettings, EchoStats};
 use super::error::LimitError;
 use super::probe_file::ProbeFile;
 use super::report::{ClosedLoopReport, EchoReport, LightLoadReport};
@@ -62,7 +62,7 @@ fn run_replicated(
     files: &[ProbeFile; 3],
     scenario: &Scenario,
     duration: Duration,
-) -> Result<(Ledger, EchoServed), LimitError> {
+) -> Result<(Ledger, EchoStats), LimitError> {
     run_on(options, None, scenario, duration, |settings| start(files, settings))
 }
 

@@ -4,7 +4,7 @@ use std::fmt::{self, Write};
 
 use serde::{Deserialize, Serialize};
 
-use super::echo::EchoServed;
+use super::echo::EchoStats;
 use super::replicated::REPLICATED;
 use super::{Direction, DiskReport, Driver, MachineReport};
 use crate::figures::{is_generator_bound, rounded, write_latency_header, write_latency_row};
@@ -95,7 +95,7 @@ pub struct ClosedLoopReport {
 }
 
 impl ClosedLoopReport {
-    pub(super) fn new(connections: u32, ledger: &Ledger, served: EchoServed) -> Self {
+    pub(super) fn new(connections: u32, ledger: &Ledger, served: EchoStats) -> Self {
         let latency = ledger.send_to_ack.summary();
         Self {
             connections,
@@ -253,9 +253,9 @@ mod tests {
     #[test]
     fn a_closed_loop_whose_client_was_always_busy_is_marked() {
         let mut ledger = Ledger::new(1, 0, 100);
-        let busy = ClosedLoopReport::new(8, &ledger, EchoServed::default());
+        let busy = ClosedLoopReport::new(8, &ledger, EchoStats::default());
         ledger.handle_idle(0, 50);
-        let rested = ClosedLoopReport::new(8, &ledger, EchoServed::default());
+        let rested = ClosedLoopReport::new(8, &ledger, EchoStats::default());
         let is_marked = |closed| {
             let light_load = LightLoadReport::new(500.0, &ledger);
             let closed_loops = vec![closed];

@@ -51,7 +51,7 @@ fn requests_are_on_disk(driver: Driver) {
     }
     drop(sockets);
     let served = server.join().unwrap();
-    assert_eq!(served, EchoServed { requests: 53, groups: 51, bytes_written: 51 * 4096 });
+    assert_eq!(served, EchoStats { requests: 53, groups: 51, bytes_written: 51 * 4096 });
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn a_request_of_more_than_half_a_group_has_one_of_its_own() {
     }
     drop(sockets);
     let served = server.join().unwrap();
-    assert_eq!(served, EchoServed { requests: 12, groups: 12, bytes_written: 12 * 1_003_520 });
+    assert_eq!(served, EchoStats { requests: 12, groups: 12, bytes_written: 12 * 1_003_520 });
 }
 
 #[test]

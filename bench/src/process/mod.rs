@@ -8,4 +8,4 @@ mod usage;
 
 pub(crate) use find::listening_at_any;
 pub(crate) use sampler::{Sampled, Sampler};
-pub(crate) use suspension::Halts;
+pub(crate) use suspension::ProcessSuspender;

@@ -7,7 +7,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 /// Tracks the suspended (SIGSTOP) processes, so that none is left suspended. Clones share the state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Halts {
+pub(crate) struct ProcessSuspender {
     halted: Arc<Mutex<Halted>>,
 }
 
@@ -18,7 +18,7 @@ struct Halted {
     over: bool,
 }
 
-impl Halts {
+impl ProcessSuspender {
     /// Suspends the given processes.
     ///
     /// # Errors

@@ -10,13 +10,13 @@ use crate::latency::LatencySummary;
 use crate::result::{Durability, Figure, Ratio, Run, Spread, StatedBy};
 
 /// Extracts a figure from a run, or `None` if the run lacks it.
-type OfRun = fn(&Run) -> Option<f64>;
+type FigureFn = fn(&Run) -> Option<f64>;
 
 /// A table column. It is omitted if no row has a value for it.
 struct Column {
     head: &'static str,
     unit: &'static str,
-    figure: OfRun,
+    figure: FigureFn,
 }
 
 const RESULTS: &[Column] = &[

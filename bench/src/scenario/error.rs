@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// Minimum similarity for suggesting a key name.
-const ALIKE_MIN: f64 = 0.8;
+const SIMILARITY_MIN: f64 = 0.8;
 
 /// The reason that a scenario is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,7 +52,10 @@ fn unknown_key(message: &str) -> Option<(&str, &str)> {
 fn nearest<'a>(key: &str, known: &'a str) -> Option<&'a str> {
     let names = known.split('`').skip(1).step_by(2);
     let alike = names.map(|name| (strsim::jaro_winkler(key, name), name));
-    alike.filter(|(alike, _)| *alike > ALIKE_MIN).max_by(|a, b| a.0.total_cmp(&b.0)).map(|(_, name)| name)
+    alike
+        .filter(|(alike, _)| *alike > SIMILARITY_MIN)
+        .max_by(|a, b| a.0.total_cmp(&b.0))
+        .map(|(_, name)| name)
 }
 
 impl fmt::Display for ScenarioError {

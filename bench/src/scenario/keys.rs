@@ -46,8 +46,8 @@ impl Keys {
     }
 
     /// Returns the key for `number`, using the given buffer. All keys of one kind have the same length.
-    pub(crate) fn spell(self, number: u64, buffer: &mut KeyRoom) -> &[u8] {
-        const SALTED: &KeyRoom = b"sale-item-123-0000";
+    pub(crate) fn spell(self, number: u64, buffer: &mut KeyBuffer) -> &[u8] {
+        const SALTED: &KeyBuffer = b"sale-item-123-0000";
         const SALT_DIGITS: usize = 4;
         match self {
             Self::Item => &SALTED[..SALTED.len() - SALT_DIGITS - 1],
@@ -68,7 +68,7 @@ impl Keys {
 }
 
 /// A buffer large enough for the longest key.
-pub(crate) type KeyRoom = [u8; 18];
+pub(crate) type KeyBuffer = [u8; 18];
 
 /// Samples key numbers.
 #[derive(Clone, Copy, Debug)]

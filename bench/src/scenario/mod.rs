@@ -14,7 +14,7 @@ pub use crate::traffic::Arrivals;
 use crate::traffic::{Load, ThrottleRate};
 pub use error::ScenarioError;
 pub use keys::Keys;
-pub(crate) use keys::{KeyChooser, KeyRoom};
+pub(crate) use keys::{KeyBuffer, KeyChooser};
 pub(crate) use record_bytes::LengthChooser;
 pub use record_bytes::RecordBytes;
 
@@ -245,7 +245,7 @@ impl Scenario {
         };
         Load {
             pace,
-            unanswered_per_producer: outstanding,
+            outstanding_per_producer: outstanding,
             batch_records: self.batch_records,
             linger: Duration::from_secs_f64(self.linger_ms / 1e3),
             warm_up: Duration::from_secs_f64(self.warm_up_seconds),

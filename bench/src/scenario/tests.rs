@@ -78,11 +78,11 @@ fn lengths_and_keys_are_drawn_as_they_were_described() {
 #[test]
 fn a_producer_without_a_schedule_is_held_back_by_requests_or_by_bytes() {
     let closed = Scenario { in_flight: Some(3), ..Scenario::default() };
-    assert_eq!((closed.mode(), closed.load().unanswered_per_producer), ("closed loop", 3));
+    assert_eq!((closed.mode(), closed.load().outstanding_per_producer), ("closed loop", 3));
     let most = Scenario { saturate: true, batch_records: 64, ..Scenario::default() };
-    assert_eq!((most.mode(), most.load().unanswered_per_producer), ("maximum throughput", 64));
+    assert_eq!((most.mode(), most.load().outstanding_per_producer), ("maximum throughput", 64));
     let open = Scenario { rate: Some(1.0), ..Scenario::default() };
-    assert_eq!((open.mode(), open.load().unanswered_per_producer), ("open loop", IN_FLIGHT_MAX));
+    assert_eq!((open.mode(), open.load().outstanding_per_producer), ("open loop", IN_FLIGHT_MAX));
     let seeded = Scenario { seed: 7, ..open };
     assert!(
         matches!(seeded.load().pace, ThrottleRate::OpenLoop { seed: 7, .. }),

@@ -27,7 +27,7 @@ pub(crate) struct Load {
     /// When records are sent.
     pub(crate) pace: ThrottleRate,
     /// Maximum outstanding requests per producer.
-    pub(crate) unanswered_per_producer: u32,
+    pub(crate) outstanding_per_producer: u32,
     /// Records per request: the maximum in an open loop, the exact number in a closed loop.
     pub(crate) batch_records: u32,
     /// How long a scheduled record waits to be batched with others.

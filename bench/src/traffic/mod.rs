@@ -20,7 +20,7 @@ pub(crate) use schedule::Schedule;
 use writer::Writer;
 
 /// Maximum records waiting to be sent, over all streams. Beyond this the schedule is held back, and the delay counts as latency.
-const GATHERED_MAX: usize = 1 << 20;
+const PENDING_RECORDS_MAX: usize = 1 << 20;
 
 /// Where a producer's records for one partition go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -142,7 +142,7 @@ impl Traffic {
             gathered: 0,
             lingering: VecDeque::new(),
             closed: load.pace == ThrottleRate::ClosedLoop,
-            outstanding_requests_max: load.unanswered_per_producer,
+            outstanding_requests_max: load.outstanding_per_producer,
             batch_records: load.batch_records as usize,
             linger: nanoseconds(load.linger),
         }
@@ -171,7 +171,7 @@ impl Traffic {
 
     /// Returns whether another due record can be accepted.
     pub(crate) fn has_room(&self) -> bool {
-        self.gathered < GATHERED_MAX
+        self.gathered < PENDING_RECORDS_MAX
     }
 
     /// Returns the number of due records that have not been sent yet.

@@ -7,7 +7,7 @@ use ringmain_wire::partitioner::partition_for_key;
 use ringmain_wire::trace_context::TraceParent;
 
 use super::Draft;
-use crate::scenario::{KeyChooser, KeyRoom, Keys, LengthChooser, Scenario};
+use crate::scenario::{KeyBuffer, KeyChooser, Keys, LengthChooser, Scenario};
 use crate::stamp::{STAMP_BYTES, Stamp};
 use crate::target::Records;
 
@@ -51,12 +51,16 @@ impl Writer {
 
     /// Bytes of each record's key.
     pub(super) fn key_bytes(&self) -> u64 {
-        if self.keys.is_some() { self.kind_of_keys.spell(0, &mut KeyRoom::default()).len() as u64 } else { 0 }
+        if self.keys.is_some() {
+            self.kind_of_keys.spell(0, &mut KeyBuffer::default()).len() as u64
+        } else {
+            0
+        }
     }
 
     /// Returns the partition for key number `key`.
     pub(super) fn partition_of(&self, key: u64, partitions: u32) -> usize {
-        partition_for_key(self.kind_of_keys.spell(key, &mut KeyRoom::default()), partitions).get() as usize
+        partition_for_key(self.kind_of_keys.spell(key, &mut KeyBuffer::default()), partitions).get() as usize
     }
 
     /// Samples the key and length of the next record.
@@ -86,7 +90,7 @@ impl Writer {
         // A prime step spreads the offsets over the whole filler.
         let start_offset = (self.next_sequence as usize).wrapping_mul(4_099) % FILLER_BYTES;
         let body = &self.filler[start_offset..start_offset + value_bytes - head.len()];
-        let mut key_buffer = KeyRoom::default();
+        let mut key_buffer = KeyBuffer::default();
         let key = draft.key.map(|key| self.kind_of_keys.spell(key, &mut key_buffer));
         self.records.push(self.time, key, head, body);
         if let Some(percent) = self.sampled_percent {

@@ -80,7 +80,7 @@ fn commands(text: &str) -> Vec<(usize, String)> {
 fn refusal(workspace: &Workspace, words: &[&str]) -> io::Result<Option<String>> {
     let (program, words) = match words {
         ["cargo", words @ ..] => {
-            let alias = words.first().map(|name| program_behind(workspace, name)).transpose()?.flatten();
+            let alias = words.first().map(|name| program_for_alias(workspace, name)).transpose()?.flatten();
             match alias {
                 Some(program) => (workspace.built().join(program), &words[1..]),
                 None => (PathBuf::from("cargo"), words),
@@ -121,7 +121,7 @@ fn flags<'text>(words: &[&'text str]) -> impl Iterator<Item = &'text str> {
 }
 
 /// Returns the program that `cargo NAME` runs, if `NAME` is one of this project's aliases.
-fn program_behind(workspace: &Workspace, name: &str) -> io::Result<Option<String>> {
+fn program_for_alias(workspace: &Workspace, name: &str) -> io::Result<Option<String>> {
     Ok(aliased(&fs::read_to_string(workspace.root.join(ALIASES))?, name))
 }
 

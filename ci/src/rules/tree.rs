@@ -6,7 +6,7 @@ use std::io;
 use std::path::Path;
 
 /// Folders that contain no project sources.
-const FOLDERS_PASSED_OVER: &[&str] = &["target", "ringmain-data"];
+const FOLDERS_IGNORED: &[&str] = &["target", "ringmain-data"];
 
 /// All workspace files that a rule may need, by path from the root.
 #[derive(Debug, Default)]
@@ -54,7 +54,7 @@ fn read_folder(folder: &Path, prefix: &str, files: &mut BTreeMap<String, String>
         let Ok(name) = entry.file_name().into_string() else { continue };
         let path = format!("{prefix}{name}");
         let kind = entry.file_type()?;
-        if kind.is_dir() && !name.starts_with('.') && !FOLDERS_PASSED_OVER.contains(&name.as_str()) {
+        if kind.is_dir() && !name.starts_with('.') && !FOLDERS_IGNORED.contains(&name.as_str()) {
             read_folder(&entry.path(), &format!("{path}/"), files)?;
         } else if kind.is_file() && [".rs", ".toml", ".md"].iter().any(|ending| name.ends_with(ending)) {
             files.insert(path, fs::read_to_string(entry.path())?);

@@ -16,7 +16,7 @@ use crate::error::{ClientError, Fault};
 /// How long a leader that denied its leadership is avoided, unless the cluster reports a newer one.
 const AVOIDED_FOR: Duration = Duration::from_secs(1);
 /// Within this time a node either learns of a new topic or reports that it has lost contact with the controller.
-const HEARD_OF_WITHIN: Duration = Duration::from_secs(5);
+const TOPIC_PROPAGATION_MAX: Duration = Duration::from_secs(5);
 
 /// A topic's metadata as the client last received it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,7 +53,7 @@ pub(crate) struct Cluster {
     /// Partitions whose leader denied its leadership, with the time until which it is avoided.
     avoided: BTreeMap<PartitionId, Duration>,
     /// Topics with traffic that is not sent directly to the leader.
-    roundabout: BTreeSet<TopicId>,
+    indirect: BTreeSet<TopicId>,
     topics: BTreeMap<Arc<str>, Entry>,
     names: BTreeMap<TopicId, Arc<str>>,
     newly_wanted: bool,
@@ -75,15 +75,15 @@ struct Entry {
     /// The error from the last metadata response, if any.
     refused: Option<ClientError>,
     /// The node that last sent this topic's metadata.
-    told_by: NodeId,
+    reported_by: NodeId,
     /// When other nodes began to report that the topic does not exist.
     denied_since: Option<Duration>,
 }
 
 impl Entry {
     /// Returns whether the topic is known only from a node other than `home`, which may lag behind that node.
-    fn is_hearsay(&self, home: NodeId) -> bool {
-        self.topic.is_some() && !self.doubted && self.told_by != home
+    fn is_from_other_node(&self, home: NodeId) -> bool {
+        self.topic.is_some() && !self.doubted && self.reported_by != home
     }
 }
 
@@ -101,7 +101,7 @@ impl Cluster {
             requests_leaders: true,
             keeps_to_one_node: false,
             avoided: BTreeMap::new(),
-            roundabout: BTreeSet::new(),
+            indirect: BTreeSet::new(),
             topics: BTreeMap::new(),
             names: BTreeMap::new(),
             newly_wanted: false,
@@ -255,24 +255,24 @@ impl Cluster {
     }
 
     /// Records that some traffic of a topic is not sent directly to its leader.
-    pub(crate) fn note_roundabout(&mut self, topic: TopicId) {
-        self.roundabout.insert(topic);
+    pub(crate) fn note_indirect(&mut self, topic: TopicId) {
+        self.indirect.insert(topic);
     }
 
     /// Returns whether any topic has traffic that is not sent directly to its leader.
-    pub(crate) fn has_roundabout(&self) -> bool {
-        !self.roundabout.is_empty()
+    pub(crate) fn has_indirect(&self) -> bool {
+        !self.indirect.is_empty()
     }
 
     /// Requests the leaders of indirectly routed topics again.
-    pub(crate) fn refresh_roundabout(&mut self) {
-        for topic in core::mem::take(&mut self.roundabout) {
+    pub(crate) fn refresh_indirect(&mut self) {
+        for topic in core::mem::take(&mut self.indirect) {
             self.handle_wrong_owner(topic);
         }
     }
 
     /// If no other node is known, refreshes one topic, because the response lists all nodes.
-    pub(crate) fn look_for_others(&mut self) {
+    pub(crate) fn discover_other_nodes(&mut self) {
         let is_alone = self.requests_leaders() && !self.addresses.has_others();
         if let Some(entry) = self.topics.values_mut().find(|entry| is_alone && entry.topic.is_some()) {
             (entry.stale, self.has_stale) = (true, true);
@@ -335,17 +335,17 @@ impl Cluster {
     }
 
     /// Returns whether some topic is known only from another node, so that the home node may not know it yet.
-    pub(crate) fn has_hearsay(&self) -> bool {
-        self.topics.values().any(|entry| entry.is_hearsay(self.home))
+    pub(crate) fn has_topics_from_other_nodes(&self) -> bool {
+        self.topics.values().any(|entry| entry.is_from_other_node(self.home))
     }
 
     /// If the home node does not know a topic that another node reported, treats it as lagging and retries for a while.
-    pub(crate) fn doubt_denials(&mut self, now: Duration, topics: &mut [TopicMetadata]) {
+    pub(crate) fn retry_unknown_topics(&mut self, now: Duration, topics: &mut [TopicMetadata]) {
         let unknown = ErrorCode::UnknownTopicOrPartition.number();
         for topic in topics.iter_mut().filter(|topic| topic.error == unknown) {
             if let Some(entry) = self.topics.get_mut(topic.name.as_str())
-                && entry.is_hearsay(self.home)
-                && now < entry.denied_since.get_or_insert(now).saturating_add(HEARD_OF_WITHIN)
+                && entry.is_from_other_node(self.home)
+                && now < entry.denied_since.get_or_insert(now).saturating_add(TOPIC_PROPAGATION_MAX)
             {
                 topic.error = ErrorCode::NotLeader.number();
             }
@@ -382,7 +382,7 @@ impl Cluster {
         }
         let known = entry.topic.take();
         (entry.stale, entry.doubted) = (false, false);
-        (entry.told_by, entry.denied_since) = (self.home, None);
+        (entry.reported_by, entry.denied_since) = (self.home, None);
         entry.refused.clone_from(&refused);
         if refused.is_none() {
             let owners = metadata.partitions.iter().map(|partition| partition.shard).collect();
@@ -465,7 +465,7 @@ mod tests {
         let is_gone = |cluster: &mut Cluster, now, code: ErrorCode| {
             let (error, name) = (code.number(), "orders".to_owned());
             let mut topics = vec![TopicMetadata { error, name, id, ..TopicMetadata::default() }];
-            cluster.doubt_denials(now, &mut topics);
+            cluster.retry_unknown_topics(now, &mut topics);
             !cluster.handle_metadata(LeadersResponse { topics, ..LeadersResponse::default() }).is_empty()
         };
         for (home, is_believed) in [(NodeId(1), true), (NodeId(2), false)] {
@@ -474,11 +474,11 @@ mod tests {
             assert_eq!(cluster.want("orders"), Ok(None));
             assert!(!is_gone(&mut cluster, Duration::ZERO, ErrorCode::None));
             cluster.home = home;
-            assert_eq!(cluster.has_hearsay(), !is_believed);
+            assert_eq!(cluster.has_topics_from_other_nodes(), !is_believed);
             let unknown = ErrorCode::UnknownTopicOrPartition;
             assert_eq!(is_gone(&mut cluster, Duration::ZERO, unknown), is_believed);
-            assert_eq!(is_gone(&mut cluster, HEARD_OF_WITHIN, unknown), !is_believed);
-            assert!(!cluster.has_hearsay());
+            assert_eq!(is_gone(&mut cluster, TOPIC_PROPAGATION_MAX, unknown), !is_believed);
+            assert!(!cluster.has_topics_from_other_nodes());
         }
     }
 }

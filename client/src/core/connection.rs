@@ -242,7 +242,7 @@ impl Connection {
                 let deadline = greeting.deadline;
                 let step = match introduction {
                     Introduction::Login(login) => {
-                        self.say_login(login.message());
+                        self.send_login_message(login.message());
                         LoginStep::Challenge(login)
                     }
                     Introduction::Vouch(request) => {
@@ -265,15 +265,16 @@ impl Connection {
                     LoginStep::Vouched => Ok(Some(self.begin_serving(hello))),
                     LoginStep::Challenge(login) => {
                         let LoginResponse { message } = frame::decode(&body)?;
-                        let (login, proof) = login.handle_challenge(&message).map_err(not_to_be_trusted)?;
+                        let (login, proof) =
+                            login.handle_challenge(&message).map_err(untrusted_broker_error)?;
                         self.phase =
                             Phase::LoggingIn(LoggingIn { deadline, hello, step: LoginStep::Outcome(login) });
-                        self.say_login(proof);
+                        self.send_login_message(proof);
                         Ok(Some(Arrival::Asked))
                     }
                     LoginStep::Outcome(login) => {
                         let LoginResponse { message } = frame::decode(&body)?;
-                        login.handle_outcome(&message).map_err(not_to_be_trusted)?;
+                        login.handle_outcome(&message).map_err(untrusted_broker_error)?;
                         Ok(Some(self.begin_serving(hello)))
                     }
                 }
@@ -313,7 +314,7 @@ impl Connection {
         Arrival::Greeted(hello)
     }
 
-    fn say_login(&mut self, message: String) {
+    fn send_login_message(&mut self, message: String) {
         let body = LoginRequest { mechanism: SCRAM_SHA_256, message: message.into_bytes() };
         self.push(frame::encode(Api::Login.number(), false, 0, GREETING_CORRELATION, &body, 0));
     }
@@ -360,7 +361,7 @@ impl LoggingIn {
 }
 
 /// Builds the error for a broker that failed to prove that it knows the credential, or sent an invalid message.
-fn not_to_be_trusted(error: ScramError) -> ClientError {
+fn untrusted_broker_error(error: ScramError) -> ClientError {
     let message = format!("the broker has not proved that it knows the user: {error}");
     ClientError::Refused { code: ErrorCode::InvalidRequest, message }
 }

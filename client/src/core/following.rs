@@ -15,7 +15,7 @@ const ASKED_EVERY: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub(super) struct Following {
     topics: BTreeMap<(ConsumerKey, TopicId), Followed>,
-    ask_at: Duration,
+    refresh_at: Duration,
 }
 
 #[derive(Debug)]
@@ -28,7 +28,7 @@ struct Followed {
 impl Following {
     /// Returns the time of the next check.
     pub(super) fn deadline(&self) -> Option<Duration> {
-        (!self.topics.is_empty()).then_some(self.ask_at)
+        (!self.topics.is_empty()).then_some(self.refresh_at)
     }
 
     /// Removes the topics of a closed consumer.
@@ -41,7 +41,7 @@ impl ClientCore {
     /// Automatically reads, from their first record, all partitions beyond those that `topic` has in the given metadata.
     pub fn follow(&mut self, now: Duration, consumer: ConsumerKey, topic: &Topic) {
         if self.following.topics.is_empty() {
-            self.following.ask_at = now.saturating_add(ASKED_EVERY);
+            self.following.refresh_at = now.saturating_add(ASKED_EVERY);
         }
         let followed = Followed { name: Arc::clone(&topic.name), partitions: topic.partitions() };
         self.following.topics.insert((consumer, topic.id), followed);
@@ -55,9 +55,9 @@ impl ClientCore {
     }
 
     /// Marks the metadata of followed topics as stale if a check is due.
-    pub(super) fn look_for_added(&mut self, now: Duration) {
+    pub(super) fn check_added_partitions(&mut self, now: Duration) {
         if self.following.deadline().is_some_and(|due| due <= now) {
-            self.following.ask_at = now.saturating_add(ASKED_EVERY);
+            self.following.refresh_at = now.saturating_add(ASKED_EVERY);
             for followed in self.following.topics.values() {
                 self.cluster.handle_outdated(&followed.name);
             }

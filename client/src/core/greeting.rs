@@ -13,16 +13,16 @@ use crate::security::Logins;
 /// The identity with which all connections of a client authenticate.
 #[derive(Debug, Default)]
 pub(super) struct Speaker {
-    is: Somebody,
+    is: AuthIdentity,
     /// Whether the broker has rejected this identity, so that retrying will not help.
     is_turned_away: bool,
 }
 
 #[derive(Debug, Default)]
-enum Somebody {
+enum AuthIdentity {
     /// An anonymous client.
     #[default]
-    Anybody,
+    Anonymous,
     /// A user that authenticates with a password.
     User(Logins),
     /// A caller that the same node's gateway has authenticated.
@@ -41,9 +41,9 @@ pub(super) enum Introduction {
 impl Speaker {
     fn introduce(&mut self) -> Option<Introduction> {
         match &mut self.is {
-            Somebody::Anybody => None,
-            Somebody::User(logins) => Some(Introduction::Login(logins.begin())),
-            Somebody::Vouched(request) => Some(Introduction::Vouch(request.clone())),
+            AuthIdentity::Anonymous => None,
+            AuthIdentity::User(logins) => Some(Introduction::Login(logins.begin())),
+            AuthIdentity::Vouched(request) => Some(Introduction::Vouch(request.clone())),
         }
     }
 
@@ -57,12 +57,12 @@ impl Speaker {
 impl ClientCore {
     /// Makes new connections authenticate with a password.
     pub(crate) fn log_in(&mut self, logins: Logins) {
-        self.speaker.is = Somebody::User(logins);
+        self.speaker.is = AuthIdentity::User(logins);
     }
 
     /// Makes new connections act on behalf of a caller that the gateway has already authenticated.
     pub(crate) fn vouch(&mut self, request: VouchRequest) {
-        self.speaker.is = Somebody::Vouched(request);
+        self.speaker.is = AuthIdentity::Vouched(request);
     }
 
     /// Returns whether the broker has rejected the client's identity, so that retrying will not help.

@@ -85,7 +85,7 @@ pub(super) struct Failure {
 }
 
 /// Backoff multiplier for direct connections, which can wait longer because requests go through another node meanwhile.
-const DIRECT_PATIENCE: u32 = 10;
+const DIRECT_BACKOFF_FACTOR: u32 = 10;
 
 /// All links of one client.
 #[derive(Debug, Default)]
@@ -213,7 +213,7 @@ impl Links {
         if matches!(link.state, LinkState::Down { .. }) {
             return None;
         }
-        let factor = if lane.way() == Way::Home { 1 } else { DIRECT_PATIENCE };
+        let factor = if lane.way() == Way::Home { 1 } else { DIRECT_BACKOFF_FACTOR };
         let retry_at = now + jitter.delay(link.attempts) * factor;
         link.attempts += 1;
         self.take_down(lane, retry_at)

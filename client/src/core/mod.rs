@@ -165,7 +165,7 @@ impl Default for ClientConfig {
 #[derive(Debug)]
 pub(crate) enum Purpose {
     Metadata {
-        tells_leaders: bool,
+        includes_leaders: bool,
     },
     Pulse,
     Request(RequestId),

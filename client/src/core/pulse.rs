@@ -26,14 +26,14 @@ const GONE_AFTER: Duration = Duration::from_millis(500);
 /// Time to process pending input before leaving a node, because this process may be the one that stalled.
 const GRACE: Duration = Duration::from_millis(30);
 /// A node that may legitimately delay a response for minutes must still show activity at this interval.
-const HEARD_EVERY: Duration = Duration::from_millis(500);
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// How often `GONE_AFTER` may double when successive addresses are silent, which suggests a slow network path.
 const DOUBLINGS_MAX: u32 = 4;
 
 /// Partitions get new leaders within a second, so a node that finds none for this long may be isolated. This also doubles.
 const LEADERLESS_FOR: Duration = Duration::from_secs(3);
 /// A request that found no leader recurs within this time: an older node searches for a controller for ten seconds before failing.
-const ASKED_AGAIN_WITHIN: Duration = Duration::from_secs(15);
+const RETRIED_WITHIN: Duration = Duration::from_secs(15);
 /// Nodes left longer ago than this no longer count towards the doubling.
 const LEFT_WITHIN: Duration = Duration::from_secs(300);
 
@@ -84,7 +84,7 @@ impl Leaders {
 
     /// Records that the node found no leader for `need`. Returns whether this is new.
     pub(super) fn handle_missing(&mut self, now: Duration, need: Need) -> bool {
-        self.missing.retain(|_, (_, last)| now < *last + ASKED_AGAIN_WITHIN);
+        self.missing.retain(|_, (_, last)| now < *last + RETRIED_WITHIN);
         if now >= self.left_at + LEFT_WITHIN {
             self.left = 0;
         }
@@ -101,15 +101,14 @@ impl Leaders {
     /// Returns whether the node has found no leader for so long that another node is a better choice.
     fn are_elsewhere(&self, now: Duration) -> bool {
         let patience = LEADERLESS_FOR * (1 << self.left.min(DOUBLINGS_MAX));
-        let is_over = |&(since, last): &(Duration, Duration)| {
-            last >= since + patience && now < last + ASKED_AGAIN_WITHIN
-        };
+        let is_over =
+            |&(since, last): &(Duration, Duration)| last >= since + patience && now < last + RETRIED_WITHIN;
         self.missing.values().any(is_over)
     }
 }
 
 /// Returns whether the leaders that a node reports suggest that it is isolated: some partition has no leader, and no other node leads any.
-pub(super) fn names_no_leaders(home: NodeId, reported: &[TopicLeaders]) -> bool {
+pub(super) fn reports_no_leaders(home: NodeId, reported: &[TopicLeaders]) -> bool {
     let mut leaders = reported.iter().flat_map(|topic| &topic.partitions);
     // A partition whose only replica is on another node has no known epoch: its leader is assumed, not observed.
     let is_heard = |leader: &PartitionLeader| {
@@ -131,7 +130,7 @@ impl Pulse {
 
 impl ClientCore {
     /// Returns the node after `way` among those that ever responded; no other node can have anything outstanding. Runs on every wake-up.
-    fn way_behind(&self, way: Way) -> Option<Way> {
+    fn next_probe_target(&self, way: Way) -> Option<Way> {
         let behind = (Bound::Excluded(way), Bound::Unbounded);
         self.pulses.range(behind).next().map(|(&way, _)| way)
     }
@@ -148,13 +147,13 @@ impl ClientCore {
         let heard = self.pulses.get(&way).map_or(Duration::ZERO, |pulse| pulse.heard);
         let owed = self.links.owed_since(way, self.config.connect_timeout, self.config.request_timeout);
         let parked = if way == Way::Home { self.links.parked_since() } else { None };
-        let parked = parked.map(|since| since.max(heard) + HEARD_EVERY);
+        let parked = parked.map(|since| since.max(heard) + PROBE_INTERVAL);
         owed.map(|since| since.max(heard)).into_iter().chain(parked).min()
     }
 
-    /// Returns when [`feel_pulses`](Self::feel_pulses) next has work to do.
+    /// Returns when [`probe_nodes`](Self::probe_nodes) next has work to do.
     pub(super) fn pulse_deadline(&self, now: Duration) -> Option<Duration> {
-        let ways = core::iter::successors(Some(Way::Home), |&way| self.way_behind(way));
+        let ways = core::iter::successors(Some(Way::Home), |&way| self.next_probe_target(way));
         let deadlines = ways.filter_map(|way| {
             let since = self.silent_since(way)?;
             let pulse = self.pulses.get(&way).copied().unwrap_or_default();
@@ -165,15 +164,15 @@ impl ClientCore {
     }
 
     /// Probes nodes whose responses are late, and leaves those that do not respond.
-    pub(super) fn feel_pulses(&mut self, now: Duration) {
+    pub(super) fn probe_nodes(&mut self, now: Duration) {
         let mut next = Some(Way::Home);
         while let Some(way) = next {
-            self.feel_pulse(now, way);
-            next = self.way_behind(way);
+            self.probe_node(now, way);
+            next = self.next_probe_target(way);
         }
     }
 
-    fn feel_pulse(&mut self, now: Duration, way: Way) {
+    fn probe_node(&mut self, now: Duration, way: Way) {
         let Some(since) = self.silent_since(way) else {
             self.pulses.entry(way).and_modify(|pulse| pulse.leave_at = None);
             return;
@@ -202,7 +201,7 @@ impl ClientCore {
     }
 
     /// Leaves the home node if it has found no leaders for a long time, since another node may find them.
-    pub(super) fn look_for_leaders(&mut self, now: Duration) {
+    pub(super) fn leave_if_leaderless(&mut self, now: Duration) {
         if self.leaders.are_elsewhere(now) && self.cluster.addresses.has_alternative() {
             let left = self.leaders.left + 1;
             self.leaders = Leaders { missing: BTreeMap::new(), left, left_at: now };

@@ -13,7 +13,7 @@ use ringmain_wire::native::messages::{
 
 use super::links::{Failure, Lane};
 use super::producer::Producer;
-use super::pulse::{Need, names_no_leaders};
+use super::pulse::{Need, reports_no_leaders};
 use super::routes::{Way, behind_is_not_leading};
 use super::{ClientCore, Endpoint, Event, Purpose, Request, connection};
 use crate::error::{ClientError, Fault};
@@ -59,7 +59,7 @@ impl ClientCore {
     ) -> Result<(), ClientError> {
         let connection::Answer { purpose, body, payload } = answer;
         match purpose {
-            Purpose::Metadata { tells_leaders } => self.handle_metadata(now, tells_leaders, body),
+            Purpose::Metadata { includes_leaders } => self.handle_metadata(now, includes_leaders, body),
             // Only the arrival of the response matters.
             Purpose::Pulse => Ok(()),
             Purpose::Request(id) => {
@@ -171,17 +171,17 @@ impl ClientCore {
     fn handle_metadata(
         &mut self,
         now: Duration,
-        tells_leaders: bool,
+        includes_leaders: bool,
         body: Result<Bytes, ClientError>,
     ) -> Result<(), ClientError> {
         self.metadata.in_flight = false;
         let mut metadata = match body {
-            Ok(body) if tells_leaders => frame::decode::<LeadersResponse>(&body)?,
+            Ok(body) if includes_leaders => frame::decode::<LeadersResponse>(&body)?,
             Ok(body) => {
                 let MetadataResponse { topics } = frame::decode(&body)?;
                 LeadersResponse { topics, ..LeadersResponse::default() }
             }
-            Err(error) if tells_leaders && error.code() == ErrorCode::UnsupportedVersion => {
+            Err(error) if includes_leaders && error.code() == ErrorCode::UnsupportedVersion => {
                 // Plain metadata is requested immediately instead.
                 self.cluster.handle_no_leaders();
                 return Ok(());
@@ -191,16 +191,16 @@ impl ClientCore {
                 return Ok(());
             }
         };
-        self.cluster.doubt_denials(now, &mut metadata.topics);
+        self.cluster.retry_unknown_topics(now, &mut metadata.topics);
         if metadata.topics.iter().any(|topic| topic.error == ErrorCode::NotLeader.number()) {
             self.leaders.handle_missing(now, Need::Topics);
         } else {
             self.leaders.handle_found(Need::Topics);
         }
-        if !names_no_leaders(self.cluster.home(), &metadata.leaders) {
+        if !reports_no_leaders(self.cluster.home(), &metadata.leaders) {
             self.leaders.handle_found(Need::Names);
         } else if self.leaders.handle_missing(now, Need::Names) {
-            self.seek_leaders(now);
+            self.refresh_leaders_now(now);
         }
         for (topic, error) in self.cluster.handle_metadata(metadata) {
             for producer in self.producers.values_mut() {
@@ -235,12 +235,12 @@ impl ClientCore {
         if let Some(shard) = lane.node_shard() {
             self.cluster.handle_not_leading(now, shard, partitions);
         }
-        self.seek_leaders(now);
+        self.refresh_leaders_now(now);
     }
 
     /// Schedules an immediate leader refresh, because leaders have changed or are about to.
-    fn seek_leaders(&mut self, now: Duration) {
-        (self.metadata.leaders_at, self.metadata.leaders_asked) = (now, 0);
+    fn refresh_leaders_now(&mut self, now: Duration) {
+        (self.metadata.leaders_at, self.metadata.leader_refreshes) = (now, 0);
     }
 
     /// Takes a link down because of `error`, or else `reason`. Its pending requests are lost.
@@ -276,7 +276,7 @@ impl ClientCore {
             self.outages.handle_lost(&endpoint, &reason);
             if matches!(lane, Lane::Requests(_)) {
                 // The broker may have closed the connection because an acks=0 batch was for a moved or deleted topic.
-                for topic in self.producers.values().flat_map(Producer::unanswered_topics) {
+                for topic in self.producers.values().flat_map(Producer::unacknowledged_topics) {
                     self.cluster.handle_wrong_owner(topic);
                 }
             }
@@ -315,7 +315,7 @@ impl ClientCore {
     ) {
         if was_reached {
             self.outages.handle_lost(endpoint, &reason);
-            self.seek_leaders(now);
+            self.refresh_leaders_now(now);
         } else {
             self.outages.handle_unreached(now, node, endpoint, reason);
             self.cluster.addresses.handle_unreached(node);

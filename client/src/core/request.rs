@@ -237,7 +237,7 @@ impl Requests {
             pending.tries.handle_request_error(error);
         }
         if body.as_ref().is_err_and(|error| error.code() == ErrorCode::UnsupportedVersion)
-            && self.ask_as_before(id)
+            && self.retry_with_older_api(id)
         {
             return Ok(None);
         }
@@ -273,7 +273,7 @@ impl Requests {
 
     /// Falls back to the older topic creation API, in which 1 means the default, when the broker does not know the newer one. Returns
     /// whether the request was queued again.
-    fn ask_as_before(&mut self, id: RequestId) -> bool {
+    fn retry_with_older_api(&mut self, id: RequestId) -> bool {
         let Some(pending) = self.pending.get_mut(&id).filter(|pending| pending.counts_replicas) else {
             return false;
         };

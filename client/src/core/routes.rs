@@ -66,7 +66,7 @@ pub(super) fn route(
                 return Some(Route { shard, is_leader: true });
             }
         }
-        cluster.note_roundabout(partition.topic);
+        cluster.note_indirect(partition.topic);
     }
     route_home(cluster, partition)
 }
@@ -80,8 +80,8 @@ pub(super) fn route_home(cluster: &Cluster, partition: PartitionId) -> Option<Ro
 /// Maps an unknown-partition error from a node with lagging metadata to `NotLeader`, so that the node is avoided for a while. This applies
 /// to nodes other than the home node, and to a home node that the client has just switched to.
 pub(super) fn behind_is_not_leading(cluster: &Cluster, way: Way, error: u16) -> u16 {
-    let is_behind =
-        error == ErrorCode::UnknownTopicOrPartition.number() && (way != Way::Home || cluster.has_hearsay());
+    let is_behind = error == ErrorCode::UnknownTopicOrPartition.number()
+        && (way != Way::Home || cluster.has_topics_from_other_nodes());
     if is_behind { ErrorCode::NotLeader.number() } else { error }
 }
 

@@ -16,7 +16,7 @@ use super::{ClientCore, Effect, Purpose, Request};
 /// Maximum age of metadata when no error shows it to be stale.
 const METADATA_AGE_MAX: Duration = Duration::from_secs(300);
 /// How often an active client that knows only one node checks whether others have joined, since that node may leave next.
-const OTHERS_ASKED_EVERY: Duration = Duration::from_secs(5);
+const NODE_DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
 /// Initial delay before leaders are refreshed while requests are routed indirectly, and how often the delay may double.
 const LEADERS_AFTER: Duration = Duration::from_millis(50);
 const LEADERS_DOUBLINGS_MAX: u32 = 8;
@@ -35,7 +35,7 @@ pub(super) struct MetadataRefresh {
     pub(super) others_at: Option<Duration>,
     /// When to refresh the leaders of indirectly routed partitions, and the number of consecutive refreshes.
     pub(super) leaders_at: Duration,
-    pub(super) leaders_asked: u32,
+    pub(super) leader_refreshes: u32,
 }
 
 impl ClientCore {
@@ -46,8 +46,8 @@ impl ClientCore {
             self.effects.extend(self.links.connection(lane).map(|connection| Effect::Close { connection }));
             self.fail_link(now, lane, None, "no answer in time".to_owned());
         }
-        self.feel_pulses(now);
-        self.look_for_leaders(now);
+        self.probe_nodes(now);
+        self.leave_if_leaderless(now);
         self.requests.handle_timeout(now);
         self.ends.handle_timeout(now);
         self.inquiries.handle_timeout(now);
@@ -116,15 +116,15 @@ impl ClientCore {
         }
         // No deadline triggers this, so an idle client stays idle.
         if self.metadata.others_at.is_none_or(|at| at <= now)
-            && self.metadata.others_at.replace(now + OTHERS_ASKED_EVERY).is_some()
+            && self.metadata.others_at.replace(now + NODE_DISCOVERY_INTERVAL).is_some()
         {
-            self.cluster.look_for_others();
+            self.cluster.discover_other_nodes();
         }
-        self.look_for_added(now);
-        if self.cluster.has_roundabout() && now >= self.metadata.leaders_at {
-            self.metadata.leaders_at = now + LEADERS_AFTER * (1 << self.metadata.leaders_asked);
-            self.metadata.leaders_asked = LEADERS_DOUBLINGS_MAX.min(self.metadata.leaders_asked + 1);
-            self.cluster.refresh_roundabout();
+        self.check_added_partitions(now);
+        if self.cluster.has_indirect() && now >= self.metadata.leaders_at {
+            self.metadata.leaders_at = now + LEADERS_AFTER * (1 << self.metadata.leader_refreshes);
+            self.metadata.leader_refreshes = LEADERS_DOUBLINGS_MAX.min(self.metadata.leader_refreshes + 1);
+            self.cluster.refresh_indirect();
         }
         let topics = self.cluster.stale();
         if topics.is_empty() {
@@ -133,9 +133,9 @@ impl ClientCore {
         let deadline = now.saturating_add(self.config.request_timeout);
         if let Some((_, wire)) = self.links.ready(Lane::Control) {
             let body = MetadataRequest { topics: Some(topics) };
-            let tells_leaders = self.cluster.requests_leaders();
-            let api = if tells_leaders { Api::Leaders } else { Api::Metadata };
-            wire.send(api, &body, Vec::new(), deadline, Purpose::Metadata { tells_leaders });
+            let includes_leaders = self.cluster.requests_leaders();
+            let api = if includes_leaders { Api::Leaders } else { Api::Metadata };
+            wire.send(api, &body, Vec::new(), deadline, Purpose::Metadata { includes_leaders });
             self.metadata.in_flight = true;
         }
     }

@@ -62,7 +62,7 @@ pub(super) async fn carry(shared: Arc<Shared>) {
             }
             state.hand_out();
             if let Some(rejected) = shared.turned_away.as_ref().filter(|_| state.core.is_turned_away()) {
-                rejected.send_if_modified(|is_told| !core::mem::replace(is_told, true));
+                rejected.send_if_modified(|is_reported| !core::mem::replace(is_reported, true));
             }
             (state.core.deadline(now), state.core.take_producer_room())
         };

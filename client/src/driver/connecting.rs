@@ -22,7 +22,7 @@ where
     T: Send + 'static,
     F: Future<Output = io::Result<T>> + Send + 'static,
 {
-    let mut left = in_turns(addresses).into_iter();
+    let mut left = interleave(addresses).into_iter();
     let mut attempts = JoinSet::new();
     let mut problem = io::Error::from(io::ErrorKind::AddrNotAvailable);
     loop {
@@ -45,7 +45,7 @@ where
 }
 
 /// Interleaves IPv6 and IPv4, starting with the resolver's preference, because often all addresses of one family are unreachable.
-fn in_turns(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
+fn interleave(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let is_first = addresses.first().map(SocketAddr::is_ipv6);
     let (preferred, others): (Vec<_>, Vec<_>) =
         addresses.into_iter().partition(|address| Some(address.is_ipv6()) == is_first);
@@ -69,9 +69,9 @@ mod tests {
 
     #[test]
     fn both_kinds_of_addresses_take_turns() {
-        let found = in_turns(addresses(&["[::1]:1", "[::2]:1", "[::3]:1", "1.1.1.1:1", "1.1.1.2:1"]));
+        let found = interleave(addresses(&["[::1]:1", "[::2]:1", "[::3]:1", "1.1.1.1:1", "1.1.1.2:1"]));
         assert_eq!(found, addresses(&["[::1]:1", "1.1.1.1:1", "[::2]:1", "1.1.1.2:1", "[::3]:1"]));
-        assert!(in_turns(Vec::new()).is_empty());
+        assert!(interleave(Vec::new()).is_empty());
     }
 
     #[tokio::test]

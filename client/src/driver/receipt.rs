@@ -35,7 +35,7 @@ pub struct PendingDelivery {
     /// The index of this future's waker in the receipt, once it is registered.
     waiting_at: Option<usize>,
     /// Whether this future has reported its failure.
-    has_told: bool,
+    has_reported: bool,
 }
 
 /// Shared by the futures of one batch's records.
@@ -49,7 +49,7 @@ struct ReceiptState {
     outcome: Option<Result<(PartitionIndex, Stored), ClientError>>,
     waiting: Vec<Waker>,
     /// The number of failed records whose futures have not reported the failure.
-    untold: usize,
+    from_failover_error: usize,
 }
 
 /// The receipts of one producer's incomplete batches for which the caller holds a record's future.
@@ -81,7 +81,7 @@ impl PendingDelivery {
                 duplicate: stored.duplicate,
             })),
             Some(Err(error)) => {
-                state.untold -= usize::from(!std::mem::replace(&mut self.has_told, true));
+                state.from_failover_error -= usize::from(!std::mem::replace(&mut self.has_reported, true));
                 Some(Err(error.clone()))
             }
             None => {
@@ -115,29 +115,29 @@ impl Receipts {
     /// Returns the future for a record that was just appended.
     pub(super) fn wait(&mut self, appended: Appended, timestamp: TimestampMs) -> PendingDelivery {
         let receipt = Arc::clone(self.batches.entry(appended.batch).or_default());
-        PendingDelivery { receipt, place: appended.place, timestamp, waiting_at: None, has_told: false }
+        PendingDelivery { receipt, place: appended.place, timestamp, waiting_at: None, has_reported: false }
     }
 
     /// Delivers the outcome of a batch to all its futures.
     pub(super) fn deliver(&mut self, delivery: Delivery) {
         self.spans.end(&delivery);
-        let untold = if delivery.outcome.is_err() { delivery.records.len() } else { 0 };
+        let from_failover_error = if delivery.outcome.is_err() { delivery.records.len() } else { 0 };
         let receipt = match self.batches.remove(&delivery.batch) {
             Some(receipt) => receipt,
-            None if untold == 0 => return,
+            None if from_failover_error == 0 => return,
             None => {
-                self.lost += untold;
+                self.lost += from_failover_error;
                 Arc::default()
             }
         };
         let waiting = {
             let mut state = receipt.lock();
             state.outcome = Some(delivery.outcome.map(|stored| (delivery.partition, stored)));
-            state.untold = untold;
+            state.from_failover_error = from_failover_error;
             std::mem::take(&mut state.waiting)
         };
         waiting.into_iter().for_each(Waker::wake);
-        if untold > 0 {
+        if from_failover_error > 0 {
             self.keep_failed(receipt);
         }
     }
@@ -151,7 +151,7 @@ impl Receipts {
             let mut is_final = false;
             self.failed.retain(|receipt| {
                 let has_no_future = Arc::strong_count(receipt) == 1;
-                let stays = !is_final && receipt.lock().untold > 0;
+                let stays = !is_final && receipt.lock().from_failover_error > 0;
                 is_final |= stays && has_no_future;
                 stays
             });
@@ -164,7 +164,7 @@ impl Receipts {
         (self.lost, self.failed_kept) = (0, 0);
         std::mem::take(&mut self.failed).into_iter().find_map(|receipt| {
             let state = receipt.lock();
-            state.outcome.clone().filter(|_| state.untold > 0)?.err()
+            state.outcome.clone().filter(|_| state.from_failover_error > 0)?.err()
         })
     }
 

@@ -14,19 +14,19 @@ use ringmain_wal::block::aligned_zeroes;
 use super::executor::Waiting;
 use crate::effect::{FileOperation, OpenMode};
 use crate::event::{FileError, FileOutcome};
-use crate::ring::{file_error, opening_error, read_goes_on};
+use crate::ring::{file_error, opening_error, should_continue_read};
 
 /// The mode of all files in a data directory.
 const FILE_MODE: u32 = 0o640;
 
 /// A slot for one open file of an inspection or a compaction.
 #[derive(Debug)]
-pub(super) struct OneFile {
+pub(super) struct JobFile {
     direct_io: bool,
     open: Option<Arc<File>>,
 }
 
-impl OneFile {
+impl JobFile {
     /// Creates a slot with no open file. With `direct_io` the page cache is bypassed.
     pub(super) const fn new(direct_io: bool) -> Self {
         Self { direct_io, open: None }
@@ -108,7 +108,7 @@ fn read_whole(length: usize, read: impl Fn(u64, &mut [u8]) -> io::Result<usize>)
             read => read?,
         };
         filled += count;
-        if !read_goes_on(filled, length, count) {
+        if !should_continue_read(filled, length, count) {
             whole.truncate(filled);
             return Ok(whole.freeze());
         }

@@ -4,7 +4,7 @@ use core::cell::RefCell;
 use core::time::Duration;
 
 use super::executor::Waiting;
-use super::files::OneFile;
+use super::files::JobFile;
 use super::worker::{LOOK_EVERY, Outbox};
 use super::{BackgroundConfig, Orders};
 use crate::compaction::{Compaction, CompactionRequest};
@@ -20,7 +20,7 @@ pub(super) async fn inspect(
 ) -> Inspected {
     let (kind, bytes_per_second) = (request.kind, request.bytes_per_second.max(1));
     let mut inspection = Inspection::new(request, FileId(0));
-    let mut file = OneFile::new(config.direct_io);
+    let mut file = JobFile::new(config.direct_io);
     loop {
         if orders.is_cancelled(kind) {
             inspection.cancel();
@@ -45,7 +45,7 @@ pub(super) async fn compact(
     let bytes_per_second = request.bytes_per_second.max(1);
     let files = [FileId(0), FileId(1)];
     let mut compaction = Compaction::new(request, files);
-    let mut open = files.map(|_| OneFile::new(config.direct_io));
+    let mut open = files.map(|_| JobFile::new(config.direct_io));
     loop {
         if orders.is_compaction_cancelled() {
             compaction.cancel();
@@ -66,7 +66,7 @@ pub(super) async fn compact(
                 }
                 waiting.sleep(LOOK_EVERY).await;
             }
-            results.borrow_mut().tell_compacted(compacted);
+            results.borrow_mut().send_compacted(compacted);
         }
         if is_over {
             return;

@@ -27,14 +27,14 @@ pub use priority::become_idle;
 use ringmain_wire::ids::PartitionId;
 use rtrb::{Consumer, Producer, RingBuffer};
 
-use crate::compaction::{Compacted, CompactionNews, CompactionRequest, Obstacle};
+use crate::compaction::{Compacted, CompactionEvent, CompactionRequest, Obstacle};
 use crate::inspection::{Inspected, InspectionKind, InspectionRequest, Unsound};
 use crate::ring::Doorbell;
 
 /// The capacity of the inspection request and result queues: one of each kind.
 const QUEUE_ROOM: usize = 2;
 /// The maximum number of compacted segments that the event loop has not yet received. At the limit, compaction waits.
-const COMPACTED_ROOM: usize = 2;
+const COMPACTED_QUEUE_CAPACITY: usize = 2;
 
 /// The configuration of the background thread.
 #[derive(Clone, Debug)]
@@ -168,7 +168,7 @@ impl Background {
         });
         if let Err(error) = handed_over {
             tracing::warn!(name = self.config.name, %error, "nothing is compacted for now");
-            let news = CompactionNews::Ended(Err(Obstacle::Unavailable));
+            let news = CompactionEvent::Ended(Err(Obstacle::Unavailable));
             self.compacted.push_back(Compacted { partition, news });
             self.doorbell.ring();
         }
@@ -186,7 +186,7 @@ impl Background {
         self.bury();
         let next = || self.thread.as_mut()?.compacted.pop().ok();
         let compacted = self.compacted.pop_front().or_else(next)?;
-        if matches!(compacted.news, CompactionNews::Ended(_)) {
+        if matches!(compacted.news, CompactionEvent::Ended(_)) {
             self.compacts = None;
         }
         Some(compacted)
@@ -216,7 +216,7 @@ impl Background {
         let (requests, requested) = RingBuffer::new(QUEUE_ROOM);
         let (results, ended) = RingBuffer::new(results_capacity);
         let (compactions, to_compact) = RingBuffer::new(1);
-        let (compacted_there, compacted) = RingBuffer::new(COMPACTED_ROOM);
+        let (compacted_there, compacted) = RingBuffer::new(COMPACTED_QUEUE_CAPACITY);
         let orders = Arc::new(Orders::default());
         let (alive, end) = mpsc::channel();
         let doorbell = self.doorbell.clone();
@@ -248,9 +248,9 @@ impl Background {
         while let Ok(compacted) = thread.compacted.pop() {
             self.compacted.push_back(compacted);
         }
-        let has_ended = |compacted: &Compacted| matches!(compacted.news, CompactionNews::Ended(_));
+        let has_ended = |compacted: &Compacted| matches!(compacted.news, CompactionEvent::Ended(_));
         if let Some(partition) = self.compacts.filter(|_| !self.compacted.iter().any(has_ended)) {
-            let news = CompactionNews::Ended(Err(Obstacle::Unavailable));
+            let news = CompactionEvent::Ended(Err(Obstacle::Unavailable));
             self.compacted.push_back(Compacted { partition, news });
         }
     }

@@ -6,7 +6,7 @@ use std::io;
 use glommio::{Latency, LocalExecutor, LocalExecutorBuilder, Placement, Shares, TaskQueueHandle};
 
 use super::executor::{Executor, Waiting, Work};
-use crate::ring::check_beside;
+use crate::ring::check_background_executor;
 
 /// The memory registered with the kernel. This is the executor's minimum, because files are read into our own buffers.
 const IO_MEMORY_BYTES: usize = 64 << 10;
@@ -23,7 +23,7 @@ impl OnRing {
     /// # Errors
     /// Returns an error if the host denies io_uring or the memory for it.
     pub(super) fn make(name: &str) -> io::Result<Self> {
-        check_beside().map_err(io::Error::other)?;
+        check_background_executor().map_err(io::Error::other)?;
         // This thread and those that it starts inherit the CPU affinity of the shard's thread.
         let builder = LocalExecutorBuilder::new(Placement::Unbound).name(name);
         let executor = builder.io_memory(IO_MEMORY_BYTES).ring_depth(RING_DEPTH).make()?;

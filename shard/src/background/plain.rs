@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn each_kind_has_its_share_and_nothing_for_the_time_that_it_waited() {
+    fn each_kind_gets_its_fraction_and_no_credit_for_time_spent_waiting() {
         let mut turns = Turns::default();
         let mut tasks = [turn(Work::Seal), turn(Work::Scrub), turn(Work::Compaction)];
         assert_eq!(count(&mut turns, &mut tasks, 600), [400, 100, 100]);
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn while_all_wait_it_is_known_for_how_long() {
+    fn wait_time_is_known_while_all_tasks_wait() {
         let waits = |goes_on| Turn { goes_on: Mono(goes_on), ..turn(Work::Seal) };
         let turns = Turns::default();
         assert_eq!(turns.next([waits(9), waits(7)].iter(), Mono(6)), Err(Mono(7)));

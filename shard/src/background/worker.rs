@@ -37,7 +37,7 @@ impl Worker {
     /// Runs until asked to stop or until a bug causes a panic.
     pub(super) fn run(self, config: &BackgroundConfig) {
         let (orders, doorbell) = (self.orders.clone(), self.outbox.doorbell.clone());
-        let _end = TellEnd { orders, doorbell, _alive: self.alive.clone() };
+        let _end = ExitGuard { orders, doorbell, _alive: self.alive.clone() };
         // Any state that a panic leaves inconsistent is dropped.
         if catch_unwind(AssertUnwindSafe(|| self.work(config))).is_err() {
             tracing::error!(name = config.name, "the thread that inspects segments stops because of a bug");
@@ -78,14 +78,14 @@ impl Worker {
 }
 
 /// A guard that signals the thread's exit, however it occurs.
-struct TellEnd {
+struct ExitGuard {
     orders: Arc<Orders>,
     doorbell: Doorbell,
     /// Dropped last.
     _alive: mpsc::Sender<Infallible>,
 }
 
-impl Drop for TellEnd {
+impl Drop for ExitGuard {
     fn drop(&mut self) {
         self.orders.is_over.store(true, Ordering::Release);
         self.doorbell.ring();
@@ -121,7 +121,7 @@ impl Outbox {
         self.compacted.is_full()
     }
 
-    pub(super) fn tell_compacted(&mut self, compacted: Compacted) {
+    pub(super) fn send_compacted(&mut self, compacted: Compacted) {
         assert!(self.compacted.push(compacted).is_ok(), "it was waited for room");
         self.doorbell.ring();
     }

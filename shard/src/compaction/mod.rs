@@ -76,12 +76,12 @@ pub struct Compacted {
     /// The partition being compacted.
     pub partition: PartitionId,
     /// The reported event.
-    pub news: CompactionNews,
+    pub news: CompactionEvent,
 }
 
 /// An event in a compaction.
 #[derive(Debug)]
-pub enum CompactionNews {
+pub enum CompactionEvent {
     /// A group's output and its directory entry are durable, so it can replace its sources. More may follow.
     Written(Box<Replacement>),
     /// The compaction has ended. This is always the last event.

@@ -7,7 +7,7 @@ use ringmain_wire::ids::{Offset, TimestampMs};
 
 use super::output::Output;
 use super::sieve::{Left, Sieve};
-use super::{Compacted, CompactionNews, CompactionRequest, Obstacle, Replacement};
+use super::{Compacted, CompactionEvent, CompactionRequest, Obstacle, Replacement};
 use crate::effect::{FileId, FileOperation, OpenMode, WriteSync};
 use crate::event::{FileError, FileOutcome};
 use crate::inspection::walk::{Progress, Walk};
@@ -180,8 +180,8 @@ impl Compaction {
     /// Returns the report for a completed group, or for the end once nothing is left to do.
     pub fn poll_news(&mut self) -> Option<Compacted> {
         let news = match self.written.take() {
-            Some(written) => CompactionNews::Written(written),
-            None if self.step == Step::Done => CompactionNews::Ended(self.result.take()?),
+            Some(written) => CompactionEvent::Written(written),
+            None if self.step == Step::Done => CompactionEvent::Ended(self.result.take()?),
             None => return None,
         };
         Some(Compacted { partition: self.request.partition, news })

@@ -172,8 +172,8 @@ impl Log {
         let result = loop {
             if let Some(Compacted { news, .. }) = compaction.poll_news() {
                 match news {
-                    CompactionNews::Ended(result) => break result,
-                    CompactionNews::Written(written) => self.put_in_place(*written),
+                    CompactionEvent::Ended(result) => break result,
+                    CompactionEvent::Written(written) => self.put_in_place(*written),
                 }
             }
             if let Some(operation) = compaction.poll() {
@@ -264,7 +264,7 @@ proptest! {
     })]
 
     #[test]
-    fn the_last_record_of_every_key_stays_where_it_was_and_deletions_go_when_they_are_due(
+    fn last_record_of_every_key_keeps_its_offset_and_tombstones_go_when_due(
         rounds in prop::collection::vec((drawn(), 0..900_i64, 1..20_usize, 1..4_usize), 1..6),
     ) {
         let mut log = Log::default();
@@ -289,7 +289,7 @@ proptest! {
     }
 
     #[test]
-    fn whatever_fails_or_is_cancelled_leaves_every_key_its_last_record(
+    fn failure_or_cancellation_leaves_every_key_its_last_record(
         drawn in drawn(),
         together in 1..4_usize,
         fails_in in 0..60_usize,
@@ -328,7 +328,7 @@ proptest! {
 }
 
 #[test]
-fn a_compaction_says_below_which_offset_it_has_forgotten_deletions() {
+fn compaction_reports_the_offset_below_which_tombstones_were_removed() {
     let mut log = Log::default();
     let begun = |records: &[(Option<u8>, bool)]| [(records.to_vec(), Codec::None, false, false)];
     log.append(&begun(&[(Some(1), true), (Some(1), false), (Some(2), true)]), LeaderEpoch(0));
@@ -343,7 +343,7 @@ fn a_compaction_says_below_which_offset_it_has_forgotten_deletions() {
 }
 
 #[test]
-fn no_deletion_is_forgotten_behind_records_that_cannot_be_read() {
+fn no_tombstone_is_removed_after_unreadable_records() {
     let mut log = Log::default();
     let batch = |key: u8, has_value: bool| (vec![(Some(key), has_value)], Codec::None, false, false);
     log.append(&[batch(1, true), batch(1, false)], LeaderEpoch(0));

@@ -66,7 +66,7 @@ impl Inspection {
 
     /// Returns the next operation, or `None` when done. No other operation may be in flight.
     pub fn poll(&mut self) -> Option<FileOperation> {
-        self.heed_cancellation();
+        self.apply_cancellation();
         let file = self.file;
         let open = |path, mode| FileOperation::Open { file, path, mode };
         Some(match self.step {
@@ -128,7 +128,7 @@ impl Inspection {
     fn handle_piece(&mut self, bytes: &[u8]) -> Step {
         let damage = match self.walk.handle_read(bytes, &mut |_, _| {}) {
             Progress::More => return Step::ReadSegment,
-            Progress::Whole => match self.judge_index() {
+            Progress::Whole => match self.compare_index() {
                 Judgement::Agrees => {
                     self.result = Some(Ok(self.sound(false, None)));
                     return Step::CloseLast;
@@ -147,7 +147,7 @@ impl Inspection {
     }
 
     /// Compares the index file with the scanned segment.
-    fn judge_index(&self) -> Judgement {
+    fn compare_index(&self) -> Judgement {
         let found = self.walk.footer();
         match self.index_found() {
             Ok((_, footer)) if (footer.segment_bytes, footer.end) == (found.segment_bytes, found.end) => {
@@ -172,7 +172,7 @@ impl Inspection {
         Index::decode(&self.index).map_err(Some)
     }
 
-    fn heed_cancellation(&mut self) {
+    fn apply_cancellation(&mut self) {
         if !self.is_cancelled || self.result.is_some() {
             return;
         }

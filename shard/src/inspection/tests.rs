@@ -170,7 +170,7 @@ fn every_flipped_bit_of_a_segment_is_found_once_it_is_sealed() {
 }
 
 #[test]
-fn a_batch_that_names_another_leader_than_led_is_damaged_though_nothing_was_sealed() {
+fn batch_with_the_wrong_leader_epoch_is_damage_even_before_sealing() {
     const LEADER_EPOCH: usize = 12;
     let (mut request, mut file) = segment(40);
     let (first, second) = (BatchHeader::parse(&file).unwrap(), Offset(103));
@@ -183,7 +183,7 @@ fn a_batch_that_names_another_leader_than_led_is_damaged_though_nothing_was_seal
 }
 
 #[test]
-fn what_no_checksum_of_a_batch_covers_has_changed_nobody_knows_where() {
+fn change_outside_any_batch_checksum_is_found_without_a_location() {
     let (mut request, file) = segment(40);
     let mut files = Files::of(&request, file);
     files.inspect(&request).unwrap();
@@ -194,7 +194,7 @@ fn what_no_checksum_of_a_batch_covers_has_changed_nobody_knows_where() {
 }
 
 #[test]
-fn what_is_wrong_with_an_index_is_told_and_made_good() {
+fn index_damage_is_reported_and_repaired() {
     let (request, file) = segment(400);
     let mut files = Files::of(&request, file);
     files.inspect(&request).unwrap();
@@ -213,7 +213,7 @@ fn what_is_wrong_with_an_index_is_told_and_made_good() {
 }
 
 #[test]
-fn an_index_of_before_a_truncation_is_made_anew() {
+fn index_from_before_a_truncation_is_rebuilt() {
     let (request, file) = segment(200);
     let mut files = Files::of(&request, file);
     files.inspect(&request).unwrap();

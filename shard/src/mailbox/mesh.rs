@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ringmain_wire::ids::ShardId;
 
-use super::pending_senders::Knocks;
+use super::pending_senders::PendingSenders;
 use super::sleep::SleepFlag;
 use super::way::{Entrance, Exit, way};
 
@@ -20,7 +20,7 @@ pub fn mesh<M>(shards: usize, capacity: usize) -> Vec<Mailbox<M>> {
     assert!(count > 0, "a node has at least one shard");
 
     let flags: Arc<[SleepFlag]> = (0..count).map(|_| SleepFlag::awake()).collect();
-    let knocks: Arc<[Knocks]> = (0..count).map(|_| Knocks::none(shards)).collect();
+    let knocks: Arc<[PendingSenders]> = (0..count).map(|_| PendingSenders::none(shards)).collect();
     let mut mailboxes: Vec<Mailbox<M>> = (0..count)
         .map(|shard| Mailbox {
             shard: ShardId(shard),
@@ -55,7 +55,7 @@ pub struct Mailbox<M> {
     /// The shards that were sent a message and that [`Mailbox::next_wake`] has not checked since.
     mailed: Vec<ShardId>,
     /// Indexed by receiver.
-    knocks: Arc<[Knocks]>,
+    knocks: Arc<[PendingSenders]>,
     /// Senders whose queues may be non-empty. They are served round-robin, so that a busy one does not starve the others.
     line: VecDeque<usize>,
     /// Whether each sender is in `line`.

@@ -11,9 +11,9 @@ struct Word(AtomicU64);
 
 /// One bit per sender, set after its push and cleared before the receiver checks the queue, so that no message is missed.
 #[derive(Debug)]
-pub(super) struct Knocks(Box<[Word]>);
+pub(super) struct PendingSenders(Box<[Word]>);
 
-impl Knocks {
+impl PendingSenders {
     pub(super) fn none(shards: usize) -> Self {
         Self((0..shards.div_ceil(BITS)).map(|_| Word::default()).collect())
     }

@@ -7,7 +7,7 @@ use rtrb::{Consumer, Producer, RingBuffer};
 /// The initial capacity of a ring buffer.
 const ROOM_MIN: usize = 4;
 /// A ring buffer is replaced by a small one after this many consecutive pushes have found it empty.
-const CALM_AFTER: u32 = 1_024;
+const SHRINK_AFTER_EMPTY_PUSHES: u32 = 1_024;
 
 enum Slot<M> {
     Mail(M),
@@ -49,15 +49,17 @@ impl<M> Entrance<M> {
         self.calm = if free == self.room { self.calm.saturating_add(1) } else { 0 };
         match free {
             0 if self.room == self.room_max => return Err(mail),
-            0 => self.go_on_in(self.room_max.min(2 * self.room)),
-            _ if self.room > ROOM_MIN && self.calm >= CALM_AFTER => self.go_on_in(ROOM_MIN),
+            0 => self.switch_to_new_ring(self.room_max.min(2 * self.room)),
+            _ if self.room > ROOM_MIN && self.calm >= SHRINK_AFTER_EMPTY_PUSHES => {
+                self.switch_to_new_ring(ROOM_MIN)
+            }
             _ => {}
         }
         self.put(Slot::Mail(mail));
         Ok(())
     }
 
-    fn go_on_in(&mut self, room: usize) {
+    fn switch_to_new_ring(&mut self, room: usize) {
         let (ring, exit) = ring(room);
         self.put(Slot::Next(exit));
         (self.ring, self.room) = (ring, room);
@@ -96,7 +98,7 @@ mod tests {
         let taken = (0..).take_while(|&mail| entrance.push(mail).is_ok()).count();
         assert!((100..300).contains(&taken), "{taken}");
         assert!(core::iter::from_fn(|| exit.pop()).eq(0..taken));
-        for mail in 0..CALM_AFTER as usize {
+        for mail in 0..SHRINK_AFTER_EMPTY_PUSHES as usize {
             assert_eq!(entrance.room, 100);
             assert_eq!((entrance.push(mail), exit.pop()), (Ok(()), Some(mail)));
         }

@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn finds_the_epoch_of_an_offset_and_forgets_what_is_cut() {
+    fn finds_the_epoch_of_an_offset_and_forgets_truncated_epochs() {
         let mut table = EpochTable::default();
         table.record(LeaderEpoch(1), Offset(0));
         table.record(LeaderEpoch(1), Offset(5));
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn what_ended_before_a_record_is_forgotten() {
+    fn epochs_that_ended_before_a_record_are_forgotten() {
         let rows =
             [(1, 0), (2, 9), (3, 9), (4, 20)].map(|(epoch, start)| (LeaderEpoch(epoch), Offset(start)));
         for (offset, left) in [(-1, 0..4), (8, 0..4), (9, 1..4), (19, 1..4), (20, 3..4), (99, 3..4)] {
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_give_way_to_what_a_batch_says() {
+    fn batch_epoch_overrides_conflicting_rows() {
         type Rows = [(i32, i64)];
         let rows = |rows: &Rows| -> EpochTable {
             rows.iter().map(|&(epoch, start)| (LeaderEpoch(epoch), Offset(start))).collect()

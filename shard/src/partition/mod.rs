@@ -26,7 +26,7 @@ use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 
 use self::epochs::EpochTable;
 use self::needed::Needed;
-use self::producers::{Newcomers, PRODUCER_STATE_BYTES_MAX, ProducerTable, SequenceCheck};
+use self::producers::{NewProducerPolicy, PRODUCER_STATE_BYTES_MAX, ProducerTable, SequenceCheck};
 use self::replicated::Replicated;
 use self::segments::Segments;
 use self::tail::{Carried, LogPlace, Tail, TailBatch};
@@ -264,7 +264,7 @@ impl Partition {
     }
 
     /// Decides whether to append a batch that passed [`check_produced`](ringmain_wire::batch::check_produced).
-    pub fn admit(&self, header: &BatchHeader, newcomers: Newcomers) -> Admission {
+    pub fn admit(&self, header: &BatchHeader, newcomers: NewProducerPolicy) -> Admission {
         if self.is_damaged() {
             return Admission::Refused(Reason::PartitionDamaged);
         }
@@ -411,7 +411,7 @@ impl Partition {
         self.note_log_start_epoch(offset.min(self.high_watermark));
         self.log_start = self.log_start.max(offset.min(self.high_watermark));
         self.forget_aborted(self.log_start);
-        let batches = self.let_go_below_log_start();
+        let batches = self.evict_below_log_start();
         let open = self.segments.open().map(|open| open.base);
         let gone = self.segments.drop_below(self.log_start);
         if gone.last().is_some_and(|last| Some(last.base) == open) {
@@ -421,7 +421,7 @@ impl Partition {
     }
 
     /// Removes and returns the in-memory batches below the log start.
-    fn let_go_below_log_start(&mut self) -> Tail {
+    fn evict_below_log_start(&mut self) -> Tail {
         let mut gone = Tail::default();
         while let Some(batch) = self.tail.pop_below(self.log_start) {
             if batch.next_offset > self.flushed_durably {
@@ -518,7 +518,7 @@ impl Partition {
     }
 
     /// Removes and returns the in-memory batches that are durably compacted in segments, so that readers get the compacted data.
-    pub fn let_go_compacted(&mut self) -> Tail {
+    pub fn evict_compacted(&mut self) -> Tail {
         self.evict_flushed_below(self.segments.compacted_upto())
     }
 

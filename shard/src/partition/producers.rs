@@ -20,7 +20,7 @@ pub const PRODUCERS_MAX: usize = 16_384;
 pub const PRODUCER_STATE_BYTES_MAX: usize = 14 + BATCHES_REMEMBERED * 24;
 
 /// The number of producers evicted at once, which amortizes the cost of selecting them.
-const FORGOTTEN_AT_ONCE: usize = PRODUCERS_MAX / 8;
+const PRODUCERS_EVICTED_AT_ONCE: usize = PRODUCERS_MAX / 8;
 
 /// The producer state of one partition. It is derived from the batches in the log and outlives their deletion.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,7 +37,7 @@ struct ProducerState {
 
 /// The sequences at which a producer that is unknown to the partition may start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Newcomers {
+pub enum NewProducerPolicy {
     /// Only 0. For native clients, a rejection proves that nothing after a missing batch is stored.
     AtZero,
     /// Any sequence, as in Kafka, whose clients continue their sequence in a recreated topic. The caller must itself block the batches that
@@ -74,12 +74,13 @@ impl ProducerTable {
     }
 
     /// Checks a batch's sequence before it is appended. Batches without a producer are always in order.
-    pub fn check(&self, header: &BatchHeader, newcomers: Newcomers) -> SequenceCheck {
+    pub fn check(&self, header: &BatchHeader, newcomers: NewProducerPolicy) -> SequenceCheck {
         if !has_sequence(header) {
             return SequenceCheck::InOrder;
         }
         let Some(state) = self.producers.get(&header.producer) else {
-            let may_begin = header.base_sequence == ProducerSequence(0) || newcomers == Newcomers::Anywhere;
+            let may_begin =
+                header.base_sequence == ProducerSequence(0) || newcomers == NewProducerPolicy::Anywhere;
             return if may_begin {
                 SequenceCheck::InOrder
             } else {
@@ -130,7 +131,7 @@ impl ProducerTable {
         }
         state.batches.push_back(batch);
         if self.producers.len() > PRODUCERS_MAX {
-            self.keep_latest(PRODUCERS_MAX + 1 - FORGOTTEN_AT_ONCE);
+            self.keep_latest(PRODUCERS_MAX + 1 - PRODUCERS_EVICTED_AT_ONCE);
         }
     }
 
@@ -227,7 +228,7 @@ fn last_sequence(header: &BatchHeader) -> ProducerSequence {
 
 #[cfg(test)]
 mod tests {
-    use super::Newcomers::{Anywhere, AtZero};
+    use super::NewProducerPolicy::{Anywhere, AtZero};
     use super::*;
     use crate::partition::testing::header;
 
@@ -242,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_sent_again_is_answered_with_its_first_offset() {
+    fn resent_batch_gets_its_original_offset() {
         let table = table_after(&[0, 1, 2]);
         let SequenceCheck::Duplicate(batch) = table.check(&header(7, 0, 1, 1), AtZero) else {
             panic!("not a duplicate")
@@ -251,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_duplicate_older_than_the_remembered_ones_is_told_apart_from_a_gap() {
+    fn duplicate_older_than_the_remembered_ones_is_distinguished_from_a_gap() {
         let table = table_after(&[0, 1, 2, 3, 4, 5]);
         assert_eq!(
             table.check(&header(7, 0, 0, 1), AtZero),
@@ -272,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn where_it_may_a_producer_goes_on_that_was_never_known() {
+    fn unknown_producer_may_continue_where_allowed() {
         let mut table = ProducerTable::default();
         for sequence in 3..8 {
             let before = SequenceCheck::Refused(Reason::UnknownProducer);
@@ -302,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn of_too_many_those_are_forgotten_that_were_idle_for_the_longest() {
+    fn longest_idle_producers_are_evicted_at_the_limit() {
         let mut table = ProducerTable::default();
         let max = PRODUCERS_MAX as i64;
         for place in 0..max {
@@ -312,11 +313,11 @@ mod tests {
         table.record(&header(0, 0, 1, 1), Offset(max));
         assert_eq!(table.len(), PRODUCERS_MAX);
         table.record(&header(max, 0, 0, 1), Offset(max + 1));
-        assert_eq!(table.len(), PRODUCERS_MAX + 1 - FORGOTTEN_AT_ONCE);
+        assert_eq!(table.len(), PRODUCERS_MAX + 1 - PRODUCERS_EVICTED_AT_ONCE);
         let check = |producer, sequence| table.check(&header(producer, 0, sequence, 1), AtZero);
         assert_eq!([check(0, 2), check(max, 1)], [SequenceCheck::InOrder; 2]);
         let unknown = SequenceCheck::Refused(Reason::UnknownProducer);
-        let last_forgotten = FORGOTTEN_AT_ONCE as i64;
+        let last_forgotten = PRODUCERS_EVICTED_AT_ONCE as i64;
         assert_eq!([check(1, 1), check(last_forgotten, 1)], [unknown; 2]);
         assert_eq!(check(last_forgotten + 1, 1), SequenceCheck::InOrder);
         assert_eq!(ProducerTable::restored(table.snapshot()), table);

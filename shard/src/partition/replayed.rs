@@ -43,7 +43,7 @@ impl Partition {
             position: None,
         });
         // A state may have moved the log start before the batches that were relogged after it.
-        self.let_go_below_log_start();
+        self.evict_below_log_start();
     }
 
     /// Applies a replayed state. Everything below its flushed end is in segments. Batches replayed so far either continue from there or are
@@ -85,7 +85,7 @@ impl Partition {
             known.forget_aborted(self.log_start);
         }
         self.needed.logged(place);
-        self.let_go_below_log_start();
+        self.evict_below_log_start();
         self.damaged = is_read_only;
     }
 

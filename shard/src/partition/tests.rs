@@ -22,7 +22,7 @@ fn partition(batches: i32, durable: i32) -> Partition {
         let header = header(7, 0, number * 2, 2);
         let base_offset = partition.end();
         assert_eq!(
-            partition.admit(&header, Newcomers::AtZero),
+            partition.admit(&header, NewProducerPolicy::AtZero),
             Admission::Append { base_offset, leader_epoch: LeaderEpoch(1) }
         );
         partition.appended(&header, place(number as u64));
@@ -59,9 +59,12 @@ fn truncation_drops_whole_batches_and_what_was_known_of_their_producer() {
     assert_eq!(cut, Offset(2));
     partition.truncate(cut, place(9));
     assert_eq!((partition.end(), partition.high_watermark()), (Offset(2), Offset(2)));
-    assert!(matches!(partition.admit(&header(7, 0, 0, 2), Newcomers::AtZero), Admission::Duplicate(_)));
+    assert!(matches!(
+        partition.admit(&header(7, 0, 0, 2), NewProducerPolicy::AtZero),
+        Admission::Duplicate(_)
+    ));
     assert_eq!(
-        partition.admit(&header(7, 0, 2, 2), Newcomers::AtZero),
+        partition.admit(&header(7, 0, 2, 2), NewProducerPolicy::AtZero),
         Admission::Append { base_offset: Offset(2), leader_epoch: LeaderEpoch(1) }
     );
 }
@@ -73,7 +76,8 @@ fn truncation_reaches_batches_whose_group_has_not_left() {
     partition.appended(&header(7, 0, 4, 2), place(9));
     assert_eq!(partition.cut_at(Offset(5)), Some(Offset(4)));
     partition.truncate(Offset(4), place(9));
-    let Admission::Duplicate(remembered) = partition.admit(&header(7, 0, 2, 2), Newcomers::AtZero) else {
+    let Admission::Duplicate(remembered) = partition.admit(&header(7, 0, 2, 2), NewProducerPolicy::AtZero)
+    else {
         panic!("forgotten")
     };
     assert_eq!(remembered.base_offset, Offset(2));
@@ -105,9 +109,15 @@ fn producers_outlive_their_records() {
     let mut partition = partition(3, 3);
     partition.move_log_start(Offset(6), place(9));
     assert_eq!(partition.tail().charged_bytes(), 0);
-    assert!(matches!(partition.admit(&header(7, 0, 4, 2), Newcomers::AtZero), Admission::Duplicate(_)));
+    assert!(matches!(
+        partition.admit(&header(7, 0, 4, 2), NewProducerPolicy::AtZero),
+        Admission::Duplicate(_)
+    ));
     partition.truncate(partition.cut_at(Offset(6)).unwrap(), place(10));
-    assert!(matches!(partition.admit(&header(7, 0, 4, 2), Newcomers::AtZero), Admission::Duplicate(_)));
+    assert!(matches!(
+        partition.admit(&header(7, 0, 4, 2), NewProducerPolicy::AtZero),
+        Admission::Duplicate(_)
+    ));
 }
 
 #[test]
@@ -156,7 +166,7 @@ fn the_log_is_needed_from_the_oldest_batch_that_no_durable_state_covers() {
 }
 
 #[test]
-fn a_cut_and_a_log_start_are_needed_until_a_later_state_tells_of_them() {
+fn truncation_and_log_start_are_needed_until_a_later_state_covers_them() {
     let mut partition = partition(4, 4);
     partition.settled(extent(0, 8));
     log_state(&mut partition, 10);
@@ -170,7 +180,7 @@ fn a_cut_and_a_log_start_are_needed_until_a_later_state_tells_of_them() {
 }
 
 #[test]
-fn a_batch_that_is_cut_at_the_log_start_is_needed_until_a_later_state_ends_there() {
+fn batch_truncated_at_the_log_start_is_needed_until_a_later_state_ends_there() {
     let mut partition = partition(4, 4);
     partition.settled(extent(0, 4));
     log_state(&mut partition, 10);
@@ -214,9 +224,12 @@ fn a_replayed_state_remembers_producers_epochs_and_log_start() {
     assert_eq!((replayed.producers(), replayed.epochs()), (partition.producers(), partition.epochs()));
     assert_eq!(replayed.segments().extents(), partition.segments().extents());
     replayed.lead(LeaderEpoch(2));
-    assert!(matches!(replayed.admit(&header(7, 0, 4, 2), Newcomers::AtZero), Admission::Duplicate(_)));
+    assert!(matches!(
+        replayed.admit(&header(7, 0, 4, 2), NewProducerPolicy::AtZero),
+        Admission::Duplicate(_)
+    ));
     let next = Admission::Append { base_offset: Offset(8), leader_epoch: LeaderEpoch(2) };
-    assert_eq!(replayed.admit(&header(7, 0, 8, 2), Newcomers::AtZero), next);
+    assert_eq!(replayed.admit(&header(7, 0, 8, 2), NewProducerPolicy::AtZero), next);
 }
 
 #[test]

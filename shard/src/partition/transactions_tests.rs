@@ -189,7 +189,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, rng_seed: RngSeed::Fixed(35), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_cut_and_a_start_leave_what_the_batches_say(
+    fn state_after_truncation_or_restart_matches_the_batches(
         steps in prop::collection::vec((0..3_i64, prop::option::weighted(0.4, any::<bool>())), 1..30),
         places in any::<[prop::sample::Index; 2]>(),
     ) {

@@ -5,7 +5,7 @@ use ringmain_wire::ids::PartitionId;
 use crate::store::Store;
 
 use super::Replicas;
-use super::following::note_marks;
+use super::following::apply_leader_offsets;
 use super::message::{Answer, Append, Body, Message};
 use super::replica_state::Role;
 
@@ -19,23 +19,28 @@ impl Replicas {
     }
 
     /// Returns whether there is still no capacity. Reporting the missing entries would then only make the leader resend them.
-    pub(super) fn waits_for_room(&self, id: PartitionId, store: &mut Store) -> bool {
+    pub(super) fn capacity_waits(&self, id: PartitionId, store: &mut Store) -> bool {
         self.without_room.get(&id).is_some_and(|&bytes| !store.request_capacity_as_follower(id, bytes))
     }
 
     /// Applies the leader's offsets while waiting for capacity, because they may free some: only committed data is flushed, and old records
     /// are deleted when the leader says so. Returns whether the leader has deleted the missing entries, in which case it must be notified
     /// and this replica restarts.
-    pub(super) fn hear_without_room(&self, id: PartitionId, append: &Append, store: &mut Store) -> bool {
+    pub(super) fn apply_offsets_while_full(
+        &self,
+        id: PartitionId,
+        append: &Append,
+        store: &mut Store,
+    ) -> bool {
         if let Some(Role::Follower(following)) = self.copies.get(&id).map(|copy| &copy.role) {
-            note_marks(id, append, following.proven, store);
+            apply_leader_offsets(id, append, following.proven, store);
         }
         store.partition(id).is_some_and(|partition| partition.end() < append.log_start)
     }
 
     /// Responds once per round while waiting for capacity. The leader may need to confirm that it is followed, and the later report of free
     /// capacity only counts in the newest round.
-    pub(super) fn answer_new_round(&mut self, id: PartitionId, round: u32, store: &Store) {
+    pub(super) fn acknowledge_new_round(&mut self, id: PartitionId, round: u32, store: &Store) {
         if let Some(Role::Follower(following)) = self.copies.get_mut(&id).map(|copy| &mut copy.role)
             && round > following.round
         {
@@ -45,11 +50,12 @@ impl Replicas {
     }
 
     /// Reports the missing entries to the leaders of partitions that now have capacity.
-    pub(super) fn tell_of_room(&mut self, store: &Store) {
+    pub(super) fn report_freed_capacity(&mut self, store: &Store) {
         if self.without_room.is_empty() {
             return;
         }
-        let found = self.without_room.extract_if(.., |&id, &mut bytes| store.has_room_for_copy(id, bytes));
+        let found =
+            self.without_room.extract_if(.., |&id, &mut bytes| store.has_capacity_as_follower(id, bytes));
         for id in found.map(|(id, _)| id).collect::<Vec<_>>() {
             let Some(partition) = store.partition(id).filter(|partition| !partition.is_damaged()) else {
                 continue;
@@ -161,9 +167,9 @@ mod tests {
 
         replicas.note_room(id, Some(TOO_MANY_BYTES));
         replicas.handle_store(Mono(1), &mut store);
-        assert!(replicas.waits_for_room(id, &mut store) && replicas.poll_message(&store).is_none());
+        assert!(replicas.capacity_waits(id, &mut store) && replicas.poll_message(&store).is_none());
         replicas.note_room(id, Some(1_000));
-        assert!(!replicas.waits_for_room(id, &mut store));
+        assert!(!replicas.capacity_waits(id, &mut store));
         replicas.handle_store(Mono(1), &mut store);
         let (to, message) = replicas.poll_message(&store).expect("it says so");
         let Body::Appended { round: 7, answer: Answer::Lacks(_) } = message.body else {

@@ -11,7 +11,7 @@ use crate::store::Store;
 use crate::time::Mono;
 
 use super::Replicas;
-use super::refill::KNOWS_AFTER;
+use super::refill::LEADER_WARM_UP;
 use super::replica_state::Role;
 
 /// The interval at which a leader checks whether another replica should lead.
@@ -19,7 +19,7 @@ const LOOKS_EVERY: Duration = Duration::from_secs(1);
 /// How long the other node must have been reachable, and this replica leader, before a transfer. A flapping node thus causes none.
 const STEADY_FOR: Duration = Duration::from_secs(10);
 /// The maximum lag of the new leader, so that the transfer does not wait long for it to catch up.
-pub(super) const LACKS_AT_MOST: Duration = Duration::from_millis(200);
+pub(super) const TRANSFER_LAG_MAX: Duration = Duration::from_millis(200);
 /// The maximum number of leadership transfers that a shard starts at a time.
 const TRANSFERS_MAX: usize = 128;
 
@@ -37,7 +37,7 @@ impl Replicas {
     }
 
     /// Transfers leadership back to the preferred replicas that are ready.
-    pub(super) fn look_for_first_copies(&mut self, now: Mono, store: &mut Store) {
+    pub(super) fn check_preferred_leaders(&mut self, now: Mono, store: &mut Store) {
         if self.lent.is_empty() || now < self.balanced_at + LOOKS_EVERY || self.is_leaving {
             return;
         }
@@ -55,7 +55,7 @@ impl Replicas {
         if leading.is_confirmed
             && !self.transfers.contains_key(&id)
             && self.successors(id, store).contains(&first)
-            && leading.keeps_up(first, now, partition.end(), LACKS_AT_MOST)
+            && leading.keeps_up(first, now, partition.end(), TRANSFER_LAG_MAX)
             && !copy.knows_damaged(now, first)
             && !self.has_full_disk(now, first.node)
         {
@@ -79,7 +79,7 @@ impl Replicas {
         let Role::Leader(leading) = &copy.role else { return None };
         let (first, is_damaged) = (copy.wanted.0.first(), self.unsound.contains(&id));
         let is_due = match first {
-            _ if is_damaged => now >= leading.since + KNOWS_AFTER,
+            _ if is_damaged => now >= leading.since + LEADER_WARM_UP,
             Some(first) => {
                 now >= leading.since + STEADY_FOR
                     && self.is_steady(now, first.node)
@@ -94,7 +94,7 @@ impl Replicas {
         // A damaged replica would decline, leaving no leader until this one stands again.
         let can_lead = |next: &ReplicaId| {
             (is_damaged || Some(next) == first)
-                && leading.keeps_up(*next, now, end, LACKS_AT_MOST)
+                && leading.keeps_up(*next, now, end, TRANSFER_LAG_MAX)
                 && !copy.knows_damaged(now, *next)
         };
         self.successors(id, store).into_iter().find(can_lead)

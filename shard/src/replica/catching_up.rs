@@ -16,10 +16,10 @@ use crate::time::Mono;
 use super::Replicas;
 use super::entries::entries_of;
 use super::follower::Lag;
-use super::in_sync::LAGS_AT_MOST;
+use super::in_sync::IN_SYNC_LAG_MAX;
 use super::message::Message;
 use super::position::Position;
-use super::refill::KNOWS_AFTER;
+use super::refill::LEADER_WARM_UP;
 use super::replica_state::Role;
 
 /// The bit that is set in the tickets of catch-up reads.
@@ -35,7 +35,7 @@ const BYTES_OF_BATCH: u64 = 1 << 10;
 /// A log write that takes longer indicates contention, so catch-up slows down.
 const SLOW_AFTER: Duration = Duration::from_millis(5);
 /// The divisor applied to the rate while log writes are slow.
-const PART_WHILE_SLOW: u64 = 4;
+const SLOW_RATE_DIVISOR: u64 = 4;
 /// The default catch-up read rate of each shard, in bytes per second. A node that is filled from two nodes writes four times as much, to
 /// its log and to segments.
 pub const CATCH_UP_RATE_DEFAULT: u64 = 32 << 20;
@@ -52,9 +52,9 @@ pub(super) fn appended_to(store: &Store) -> u64 {
 }
 
 /// Returns the divisor for the rate, given the start time of the oldest log write in flight.
-fn part_beside(now: Mono, log_since: Option<Mono>) -> u64 {
+fn catch_up_rate_divisor(now: Mono, log_since: Option<Mono>) -> u64 {
     let is_slow = log_since.is_some_and(|since| now.since(since) > SLOW_AFTER);
-    if is_slow { PART_WHILE_SLOW } else { 1 }
+    if is_slow { SLOW_RATE_DIVISOR } else { 1 }
 }
 
 /// A segment read for a follower.
@@ -146,7 +146,7 @@ impl CatchingUp {
 
     /// Notes whether the store completed reads while followers were being served.
     pub(super) fn finish_turn(&mut self, store: &Store) {
-        self.has_ended = !self.reads.is_empty() && store.has_read_ended();
+        self.has_ended = !self.reads.is_empty() && store.has_completed_read();
     }
 
     /// Returns whether another read may start. An urgent read, which producers wait for, bypasses the throttle.
@@ -200,7 +200,7 @@ impl Replicas {
     }
 
     /// Updates the rate of new records from what arrived since the last call.
-    pub(super) fn look_for_rate(&mut self, span: Duration, store: &Store) {
+    pub(super) fn update_live_rate(&mut self, span: Duration, store: &Store) {
         // Exclude replicated records: two nodes that fill each other would count them as new and keep accelerating.
         self.catching_up.handle_live(appended_to(store) - self.catching_up.copied_work, span);
     }
@@ -233,10 +233,10 @@ impl Replicas {
         let ticket = Ticket(READS_FROM | self.catching_up.begun);
         let log_start = store.partition(id).map_or(Offset::ZERO, Partition::log_start);
         let offset = from.map_or(log_start, |from| from.offset);
-        let lag = match store.read_segment_in_pieces(ticket, id, offset, PIECE_BYTES, effects) {
+        let lag = match store.read_segment_in_chunks(ticket, id, offset, PIECE_BYTES, effects) {
             Ok(()) => {
                 if !is_urgent {
-                    self.catching_up.handle_begun(now, part_beside(now, store.writes_since()));
+                    self.catching_up.handle_begun(now, catch_up_rate_divisor(now, store.writes_since()));
                 }
                 self.catching_up.reads.insert(ticket, (read, !is_urgent));
                 Some(Lag::Reading)
@@ -254,9 +254,10 @@ impl Replicas {
         let Voters(voters) = self.voters(id, store);
         let keeps_up = |voter: &&ReplicaId| {
             **voter == copy.me
-                || self.is_heard(voter.node) && leading.keeps_up(**voter, now, partition.end(), LAGS_AT_MOST)
+                || self.is_heard(voter.node)
+                    && leading.keeps_up(**voter, now, partition.end(), IN_SYNC_LAG_MAX)
         };
-        now >= leading.since + KNOWS_AFTER
+        now >= leading.since + LEADER_WARM_UP
             && voters.contains(&follower)
             && voters.iter().filter(keeps_up).count() * 2 <= voters.len()
     }
@@ -301,7 +302,7 @@ impl Replicas {
         let (entries, end, bytes) = entries_of(partition, previous, batches);
         if is_paid {
             let work = work_of(read_bytes as u64, entries.len() as u64);
-            self.catching_up.handle_read(work, part_beside(now, store.writes_since()));
+            self.catching_up.handle_read(work, catch_up_rate_divisor(now, store.writes_since()));
         }
         if entries.is_empty() {
             return;
@@ -389,7 +390,7 @@ mod tests {
     fn copies_of_what_others_lead_are_no_new_records() {
         let (store, mut replicas) = follower(Mono(1), &Voters(vec![copy_on(1), copy_on(2)]), 9);
         assert_eq!(store.counters().batches, 1, "it is appended");
-        replicas.look_for_rate(Duration::from_secs(1), &store);
+        replicas.update_live_rate(Duration::from_secs(1), &store);
         assert_eq!(replicas.catching_up.live_rate, 0);
     }
 
@@ -430,13 +431,13 @@ mod tests {
         let now = Mono(0) + Duration::from_secs(1);
         let span = |live_rate, log_since| {
             let mut catching_up = CatchingUp { live_rate, ..CatchingUp::default() };
-            let part = part_beside(now, log_since);
+            let part = catch_up_rate_divisor(now, log_since);
             catching_up.handle_begun(now, part);
             catching_up.handle_read(2 * PIECE_BYTES as u64, part);
             catching_up.free_at.since(now)
         };
         let [usual, slow] = [Some(now), Some(Mono(0))].map(|since| span(0, since));
-        assert_eq!((usual, slow), (span(0, None), PART_WHILE_SLOW as u32 * usual));
+        assert_eq!((usual, slow), (span(0, None), SLOW_RATE_DIVISOR as u32 * usual));
         assert_eq!(span(CATCH_UP_RATE_DEFAULT / 2, Some(Mono(0))), usual, "or a copy would never catch up");
     }
 

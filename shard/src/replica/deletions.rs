@@ -19,7 +19,7 @@ use super::Replicas;
 impl Replicas {
     /// Returns whether this replica receives all relevant tombstones if it continues from the log of the leader of `epoch`, in which those
     /// below `forgotten_upto` may be missing.
-    pub(super) fn hears_of_deletions(
+    pub(super) fn receives_all_tombstones(
         &mut self,
         id: PartitionId,
         epoch: LeaderEpoch,

@@ -15,7 +15,7 @@ use super::leading::Leading;
 use super::message::{Body, Message};
 use super::position::Position;
 use super::refill::{has_vote, is_sound};
-use super::replica_state::{Following, Role, are_enough};
+use super::replica_state::{Following, Role, is_election_quorum};
 use super::{RANK_STEP, RETRY_AFTER, Replicas};
 
 /// Partition, epoch and sender of a message.
@@ -45,9 +45,9 @@ impl Replicas {
         let Some(copy) = self.copies.get_mut(&id) else { return };
         let (me, epoch) = (copy.me, next(copy.epoch));
         let willing = BTreeSet::from([me]);
-        let is_enough = can_lead && are_enough(copy.heirs.as_ref(), &voters, &willing);
+        let is_enough = can_lead && is_election_quorum(copy.heirs.as_ref(), &voters, &willing);
         if can_lead {
-            copy.role = Role::Canvassing { willing };
+            copy.role = Role::PreCandidate { willing };
         }
         copy.pre_votes_started += 1;
         // An election without a reachable majority takes no slot.
@@ -128,10 +128,10 @@ impl Replicas {
         if self.is_leader(id) {
             self.handle_unheard(now, head, is_real, store);
         } else if is_left_alone || is_better {
-            self.stand_soon(now, id, candidate, is_better, store);
+            self.schedule_election(now, id, candidate, is_better, store);
         }
         if is_real && granted {
-            return self.give_vote(now, head, was_given, store);
+            return self.grant_vote(now, head, was_given, store);
         }
         let epoch = if granted { epoch } else { known };
         let body = Body::Voted { granted, is_real };
@@ -146,14 +146,14 @@ impl Replicas {
             self.observe(now, id, epoch, store);
         }
         if let Some(Role::Leader(leading)) = self.copies.get_mut(&id).map(|copy| &mut copy.role) {
-            leading.ask_anew(candidate.node);
+            leading.schedule_follower_probe(candidate.node);
             self.due.insert(id);
         }
     }
 
     /// Prompts `leader` to resend messages that the local replica ignored and now accepts. A leader that gets a vote request immediately
     /// probes what is missing here. Otherwise it does so only after a delay.
-    pub fn ask_again(&mut self, id: PartitionId, leader: NodeId) {
+    pub fn prompt_leader_resend(&mut self, id: PartitionId, leader: NodeId) {
         let Some(copy) = self.copies.get(&id) else { return };
         let body = Body::RequestVote { position: Position::default(), is_real: false };
         let message = Message { partition: id, epoch: next(copy.epoch), from: copy.me, body };
@@ -162,7 +162,7 @@ impl Replicas {
 
     /// Schedules an election after another replica's vote request has shown that there is no leader. This replica stands unless the other
     /// does so first, or immediately if it is the better candidate.
-    fn stand_soon(
+    fn schedule_election(
         &mut self,
         now: Mono,
         id: PartitionId,
@@ -176,12 +176,12 @@ impl Replicas {
         }
         // Stagger by rank, because others may have received the request at the same time and would split the vote.
         let after = if is_better { Duration::ZERO } else { RETRY_AFTER };
-        let rank = self.rank_behind(store, id, candidate.node);
+        let rank = self.succession_rank(store, id, candidate.node);
         self.arm(id, now + after + RANK_STEP * rank);
     }
 
     /// Votes for another replica. The response is sent once the vote is durable.
-    fn give_vote(&mut self, now: Mono, (id, epoch, candidate): Head, was_given: bool, store: &mut Store) {
+    fn grant_vote(&mut self, now: Mono, (id, epoch, candidate): Head, was_given: bool, store: &mut Store) {
         if !was_given {
             self.observe(now, id, epoch, store);
             if store.vote(id, Vote { epoch, candidate: Some(candidate.node) }).is_err() {
@@ -218,15 +218,15 @@ impl Replicas {
             return;
         }
         match &mut copy.role {
-            Role::Canvassing { willing } if !is_real && epoch == next(copy.epoch) => {
+            Role::PreCandidate { willing } if !is_real && epoch == next(copy.epoch) => {
                 willing.insert(voter);
-                if are_enough(copy.heirs.as_ref(), &voters, willing) {
+                if is_election_quorum(copy.heirs.as_ref(), &voters, willing) {
                     self.stand(now, id, None, store);
                 }
             }
             Role::Candidate { votes, voters: wanted } if is_real && epoch == copy.epoch => {
                 votes.insert(voter);
-                if are_enough(copy.heirs.as_ref(), &voters, votes) {
+                if is_election_quorum(copy.heirs.as_ref(), &voters, votes) {
                     let voters = wanted.take().unwrap_or(voters);
                     self.win(now, id, voters, store);
                 }
@@ -294,7 +294,7 @@ impl Replicas {
         self.arm_for_retry(now, id);
         let sequence = store.logged_upto();
         let message = |body| Message { partition: id, epoch, from: me, body };
-        self.outbox.tell_own_after(sequence, message(Body::Voted { granted: true, is_real: true }));
+        self.outbox.send_to_self_after(sequence, message(Body::Voted { granted: true, is_real: true }));
         for voter in voters.0.iter().filter(|voter| **voter != me) {
             let body = Body::RequestVote { position, is_real: true };
             self.outbox.send_after(sequence, voter.node, message(body));

@@ -29,7 +29,7 @@ impl Elections {
     }
 
     /// Returns whether the partition's replica may start a pre-vote now.
-    pub(super) fn has_room_for(&self, id: PartitionId) -> bool {
+    pub(super) fn has_capacity_for(&self, id: PartitionId) -> bool {
         self.0.len() < ELECTIONS_MAX || self.has(id)
     }
 
@@ -52,7 +52,7 @@ impl Elections {
 
 impl Replicas {
     /// Frees the slots of elections that take too long.
-    pub(super) fn look_for_elections(&mut self, now: Mono) {
+    pub(super) fn expire_slow_elections(&mut self, now: Mono) {
         self.elections.make_room(now);
     }
 
@@ -85,10 +85,10 @@ mod tests {
         let id = |index: usize| PartitionId::new(TopicId([1; 16]), PartitionIndex(index as u32));
         let mut elections = Elections::default();
         (0..ELECTIONS_MAX).for_each(|index| elections.begin(Mono(0), id(index)));
-        assert!(elections.is_full() && elections.has_room_for(id(0)));
-        assert!(!elections.has_room_for(id(ELECTIONS_MAX)));
+        assert!(elections.is_full() && elections.has_capacity_for(id(0)));
+        assert!(!elections.has_capacity_for(id(ELECTIONS_MAX)));
         elections.end(id(3));
-        assert!(elections.has_room_for(id(ELECTIONS_MAX)));
+        assert!(elections.has_capacity_for(id(ELECTIONS_MAX)));
         elections.begin(Mono(0) + DECIDED_WITHIN, id(ELECTIONS_MAX));
         elections.make_room(Mono(1) + DECIDED_WITHIN);
         assert_eq!(elections.0.len(), 1);
@@ -107,6 +107,6 @@ mod tests {
         replicas.handle_heard(Mono(1), Peer { node: other.node, shard: ShardId(0) });
         replicas.poll_timers(Mono(2), &mut store);
         let last = &replicas.copies[&id(ELECTIONS_MAX)];
-        assert!(matches!(last.role, Role::Canvassing { .. }), "{last:?}");
+        assert!(matches!(last.role, Role::PreCandidate { .. }), "{last:?}");
     }
 }

@@ -13,7 +13,7 @@ use super::position::Position;
 const APPEND_BYTES_MAX: usize = 1 << 20;
 
 /// Returns the in-memory entries after `position`, their end position and their size. Returns `None` if the first one is not in memory.
-pub(super) fn entries_behind(
+pub(super) fn entries_after_position(
     partition: &Partition,
     position: Position,
 ) -> Option<(Vec<Entry>, Position, usize)> {

@@ -10,7 +10,7 @@ use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
 use crate::partition::Partition;
 use crate::time::Mono;
 
-use super::entries::entries_behind;
+use super::entries::entries_after_position;
 use super::in_sync::ThrottleRate;
 use super::leadership_check::Calls;
 use super::message::{Append, Body, Entry, Restart};
@@ -18,13 +18,13 @@ use super::position::Position;
 use super::status::Said;
 
 /// The maximum unacknowledged batch bytes per follower and partition.
-const UNANSWERED_BYTES_MAX: usize = 4 << 20;
+const UNACKED_BYTES_MAX: usize = 4 << 20;
 /// The lower limit that applies while catching up from segments. More would only queue for the follower's disk and delay its other work.
-const PIECES_UNANSWERED_BYTES_MAX: usize = 1 << 20;
+const CATCH_UP_UNACKED_BYTES_MAX: usize = 1 << 20;
 /// A follower that owes a response for this long is probed for whether it has what it was sent.
 pub(super) const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
 /// The initial delay before probing a follower that lacked capacity. It doubles each time the follower still has none.
-pub(super) const ROOM_WITHIN: Duration = Duration::from_millis(50);
+pub(super) const SPACE_WAIT_MAX: Duration = Duration::from_millis(50);
 
 /// The leader's view of one other replica.
 #[derive(Debug)]
@@ -40,16 +40,16 @@ pub(super) struct Follower {
     /// Its progress according to its last response, for reporting. A replica being filled is far behind the start of this leader's epoch.
     pub(super) reached: Option<Offset>,
     pub(super) unanswered: VecDeque<Sent>,
-    pub(super) unanswered_bytes: usize,
+    pub(super) unacknowledged_forwarded_bytes: usize,
     pub(super) answered: Mono,
     /// It lacked the capacity for what it was sent.
     pub(super) lacks_room: bool,
     /// How long it is given to free capacity.
-    pub(super) room_within: Duration,
+    pub(super) capacity_backoff: Duration,
     /// The position from which entries were last resent immediately after it reported them missing.
     pub(super) tried_again: Option<Position>,
-    pub(super) told_high_watermark: Offset,
-    pub(super) told_log_start: Offset,
+    pub(super) sent_high_watermark: Offset,
+    pub(super) sent_log_start: Offset,
     pub(super) pace: ThrottleRate,
     /// Whether it was an in-sync voter at the last check.
     pub(super) was_in_sync: bool,
@@ -107,13 +107,13 @@ impl Follower {
             taken: None,
             reached: None,
             unanswered: VecDeque::new(),
-            unanswered_bytes: 0,
+            unacknowledged_forwarded_bytes: 0,
             answered,
             lacks_room: false,
-            room_within: ROOM_WITHIN,
+            capacity_backoff: SPACE_WAIT_MAX,
             tried_again: None,
-            told_high_watermark: Offset(-1),
-            told_log_start: Offset::ZERO,
+            sent_high_watermark: Offset(-1),
+            sent_log_start: Offset::ZERO,
             pace: ThrottleRate::new(answered),
             was_in_sync: false,
             said: None,
@@ -136,7 +136,7 @@ impl Follower {
         self.round = self.round.wrapping_add(1);
         self.next = next;
         self.unanswered.clear();
-        self.unanswered_bytes = 0;
+        self.unacknowledged_forwarded_bytes = 0;
         (self.is_new, self.was_sent_all) = (true, false);
         self.lags = self.replaces.then_some(Lag::Restart);
         self.asked = Asked::No;
@@ -147,7 +147,7 @@ impl Follower {
         self.go_back(self.sent_before());
     }
 
-    pub(super) fn ask_anew(&mut self) {
+    pub(super) fn schedule_follower_probe(&mut self) {
         if self.replaces {
             self.go_back(self.sent_before());
         } else {
@@ -162,17 +162,17 @@ impl Follower {
 
     /// Returns whether it has owed a response, or lacked capacity, for too long.
     pub(super) fn is_overdue(&self, now: Mono) -> bool {
-        let within = if self.lacks_room { self.room_within } else { ANSWERED_WITHIN };
+        let within = if self.lacks_room { self.capacity_backoff } else { ANSWERED_WITHIN };
         (!self.unanswered.is_empty() || self.is_unheard() || self.calls.is_owed())
             && now.since(self.answered) > within
     }
 
-    pub(super) fn ask_overdue(&mut self, now: Mono) {
+    pub(super) fn probe_overdue(&mut self, now: Mono) {
         self.answered = now;
         if core::mem::take(&mut self.lacks_room) {
-            self.room_within = ANSWERED_WITHIN.min(2 * self.room_within);
+            self.capacity_backoff = ANSWERED_WITHIN.min(2 * self.capacity_backoff);
         }
-        self.ask_anew();
+        self.schedule_follower_probe();
     }
 
     /// Starts refilling a damaged follower, once the others form a majority without it. Its earlier acknowledgements no longer count.
@@ -189,7 +189,7 @@ impl Follower {
     }
 
     /// Returns whether it must restart and has not yet been told from where.
-    pub(super) fn waits_to_begin_anew(&self) -> bool {
+    pub(super) fn awaits_restart_message(&self) -> bool {
         self.replaces && self.unanswered.is_empty()
     }
 
@@ -215,7 +215,7 @@ impl Follower {
         let news = self.poll_news(now, partition);
         if news.is_none() && self.is_new && self.lags == Some(Lag::Segment) {
             // It must wait for a segment read, but is told immediately that there is more.
-            (self.is_new, self.told_high_watermark) = (false, partition.high_watermark());
+            (self.is_new, self.sent_high_watermark) = (false, partition.high_watermark());
             return Some(self.append(partition, self.next, Vec::new()));
         }
         if news.is_none() && self.asked == Asked::Soon {
@@ -227,10 +227,10 @@ impl Follower {
 
     /// Returns an append with new entries or offsets. Also returns `None` if too much is unacknowledged or the entries are not in memory.
     pub(super) fn poll_news(&mut self, now: Mono, partition: &Partition) -> Option<Body> {
-        if self.unanswered_bytes >= UNANSWERED_BYTES_MAX || self.lags.is_some() {
+        if self.unacknowledged_forwarded_bytes >= UNACKED_BYTES_MAX || self.lags.is_some() {
             return None;
         }
-        let Some((entries, end, bytes)) = entries_behind(partition, self.next) else {
+        let Some((entries, end, bytes)) = entries_after_position(partition, self.next) else {
             self.lags = Some(Lag::Segment);
             return None;
         };
@@ -238,9 +238,9 @@ impl Follower {
         // Other nodes serve from the committed metadata. For other partitions the high watermark can wait for more records or the next
         // periodic check.
         let has_watermark =
-            partition.id() == PartitionId::METADATA && self.told_high_watermark < high_watermark;
+            partition.id() == PartitionId::METADATA && self.sent_high_watermark < high_watermark;
         let had_all = core::mem::replace(&mut self.was_sent_all, entries.is_empty());
-        if entries.is_empty() && !self.is_new && !has_watermark && self.told_log_start >= log_start {
+        if entries.is_empty() && !self.is_new && !has_watermark && self.sent_log_start >= log_start {
             return None;
         }
         if self.unanswered.is_empty() {
@@ -249,12 +249,12 @@ impl Follower {
                 self.pace.handle_caught_up(now);
             }
         }
-        (self.told_high_watermark, self.told_log_start) = (high_watermark, log_start);
+        (self.sent_high_watermark, self.sent_log_start) = (high_watermark, log_start);
         self.is_new = false;
         let previous = core::mem::replace(&mut self.next, end);
         if !entries.is_empty() {
             self.unanswered.push_back(Sent { previous, end, bytes });
-            self.unanswered_bytes += bytes;
+            self.unacknowledged_forwarded_bytes += bytes;
         }
         Some(self.append(partition, previous, entries))
     }
@@ -274,15 +274,15 @@ impl Follower {
     /// Records that entries from a segment were sent.
     pub(super) fn handle_sent(&mut self, now: Mono, end: Position, bytes: usize) {
         self.unanswered.push_back(Sent { previous: self.next, end, bytes });
-        self.unanswered_bytes += bytes;
+        self.unacknowledged_forwarded_bytes += bytes;
         self.answered = now;
         self.next = end;
         self.is_new = false;
     }
 
     /// Returns whether more may be read from segments for this follower.
-    pub(super) const fn has_room_for_pieces(&self) -> bool {
-        self.unanswered_bytes < PIECES_UNANSWERED_BYTES_MAX
+    pub(super) const fn can_read_more_chunks(&self) -> bool {
+        self.unacknowledged_forwarded_bytes < CATCH_UP_UNACKED_BYTES_MAX
     }
 
     /// Returns whether nothing more may be sent until it confirms its restart.
@@ -306,13 +306,13 @@ impl Follower {
         // A follower that only confirms its restart has not accepted any entries yet.
         let takes = self.unanswered.front().is_some_and(|sent| sent.previous < position);
         if takes {
-            (self.lacks_room, self.room_within) = (false, ROOM_WITHIN);
+            (self.lacks_room, self.capacity_backoff) = (false, SPACE_WAIT_MAX);
         }
         if takes || self.taken.is_some() {
             self.taken = self.taken.max(Some(position.offset));
         }
         while let Some(sent) = self.unanswered.pop_front_if(|sent| sent.end <= position) {
-            self.unanswered_bytes -= sent.bytes;
+            self.unacknowledged_forwarded_bytes -= sent.bytes;
         }
         if self.unanswered.is_empty() && self.asked == Asked::Yes {
             self.asked = Asked::No;
@@ -327,7 +327,7 @@ impl Follower {
 
     /// Returns whether to resend immediately, since a follower reports missing entries once it has capacity. This happens only once per
     /// position, because it may be wrong.
-    pub(super) fn may_have_room(&mut self, next: Position) -> bool {
+    pub(super) fn should_resend_now(&mut self, next: Position) -> bool {
         self.tried_again.replace(next) != Some(next)
     }
 
@@ -341,7 +341,7 @@ impl Follower {
 
     pub(super) fn is_open(&self, high_watermark: Offset) -> bool {
         !self.unanswered.is_empty()
-            || self.told_high_watermark < high_watermark
+            || self.sent_high_watermark < high_watermark
             || self.is_new
             || self.is_unheard()
             || self.calls.is_owed()

@@ -16,7 +16,7 @@ use super::election::Head;
 use super::emptied::rest_of;
 use super::message::{Answer, Append, Body, Entry, Message, Restart};
 use super::position::{LogShape, Position};
-use super::refill::{gives_none, no_vote};
+use super::refill::{is_refill_vote, no_vote};
 use super::replica_state::{Following, Role};
 
 impl Replicas {
@@ -56,11 +56,11 @@ impl Replicas {
             copy.note_leader(peer.node, epoch, append.previous.epoch);
         }
         if let Some(refusal) = self.refusal(id, epoch, &append, store) {
-            let is_told_later = matches!(refusal, Answer::Lacks(_)) && self.waits_for_room(id, store);
-            if !is_told_later || self.hear_without_room(id, &append, store) {
+            let is_reported_later = matches!(refusal, Answer::Lacks(_)) && self.capacity_waits(id, store);
+            if !is_reported_later || self.apply_offsets_while_full(id, &append, store) {
                 self.outbox.send(leader.node, answer(epoch, refusal));
             } else {
-                self.answer_new_round(id, append.round, store);
+                self.acknowledge_new_round(id, append.round, store);
             }
             return;
         }
@@ -68,7 +68,7 @@ impl Replicas {
         let (proven, lacking) = take(id, &append, store, effects);
         self.note_room(id, lacking);
         self.catching_up.handle_copied(appended_to(store) - appended_before);
-        note_marks(id, &append, proven, store);
+        apply_leader_offsets(id, &append, proven, store);
         // After a pause, the first messages read are stale.
         let is_current = !self.has_just_woken();
         if let Some(copy) = self.copies.get_mut(&id)
@@ -84,7 +84,7 @@ impl Replicas {
             }
         }
         self.acknowledge(id, true, store);
-        self.look_for_votes(id, store);
+        self.restore_vote_if_refilled(id, store);
     }
 
     /// Returns the reason why this replica cannot accept an append from the leader of `epoch`, or `None` if it can.
@@ -96,7 +96,7 @@ impl Replicas {
         store: &mut Store,
     ) -> Option<Answer> {
         let shape = store.partition(id)?.shape();
-        if never_had(shape.start, append) {
+        if leader_never_had_start(shape.start, append) {
             return Some(Answer::Damaged);
         }
         if !shape.holds(append.previous) {
@@ -105,7 +105,7 @@ impl Replicas {
             let asked = if append.previous < shape.start { shape.end_position() } else { append.previous };
             return Some(Answer::Lacks(shape.at_most(asked)));
         }
-        let hears = self.hears_of_deletions(id, epoch, append.forgotten_upto, store);
+        let hears = self.receives_all_tombstones(id, epoch, append.forgotten_upto, store);
         (!hears).then_some(Answer::Damaged)
     }
 
@@ -149,7 +149,7 @@ impl Replicas {
         if restart.replaces || shape.needs(position) {
             // Persist the epoch, so that a crash cannot undo it. An older leader's log may diverge from this one before its start.
             replication.vote = if vote.epoch < epoch { Vote { epoch, candidate: None } } else { vote };
-            if restart.replaces || gives_none(vote) {
+            if restart.replaces || is_refill_vote(vote) {
                 replication.vote = no_vote(epoch);
             }
             if !has_begun && store.restart(id, state, effects).is_err() {
@@ -241,7 +241,7 @@ impl Replicas {
 }
 
 /// Applies the leader's high watermark and log start, up to `proven`, where both logs are known to match.
-pub(super) fn note_marks(id: PartitionId, append: &Append, proven: Position, store: &mut Store) {
+pub(super) fn apply_leader_offsets(id: PartitionId, append: &Append, proven: Position, store: &mut Store) {
     store.commit(id, append.high_watermark.min(proven.offset));
     if let Some(partition) = store.partition(id)
         && append.log_start > partition.log_start_logged()
@@ -255,7 +255,7 @@ pub(super) fn note_marks(id: PartitionId, append: &Append, proven: Position, sto
 
 /// Returns whether the leader's log never contained this replica's start position, because a newer epoch begins before it. A majority then
 /// lost committed but unflushed data, and nothing from the leader could ever be appended here.
-fn never_had(start: Position, append: &Append) -> bool {
+fn leader_never_had_start(start: Position, append: &Append) -> bool {
     let next = append.entries.first();
     append.previous < start && matches!(next, Some(Entry::EpochStart { epoch, .. }) if *epoch > start.epoch)
 }
@@ -295,7 +295,7 @@ fn take<M>(
             // The leader may have appended this entry after a deletion. A replica that has it can lead next, and must not bring the records
             // back.
             let log_start = append.log_start.min(at.offset);
-            note_marks(id, &Append { log_start, entries: Vec::new(), ..*append }, at, store);
+            apply_leader_offsets(id, &Append { log_start, entries: Vec::new(), ..*append }, at, store);
         }
         match take_next(id, at, entry, store, effects) {
             Some(next) => at = next,
@@ -308,7 +308,7 @@ fn take<M>(
 /// Returns the size of an entry if it was not appended for lack of capacity.
 fn lacking(id: PartitionId, entry: &Entry, store: &Store) -> Option<usize> {
     match entry {
-        Entry::Batch(batch) if !store.has_room_for_copy(id, batch.len()) => Some(batch.len()),
+        Entry::Batch(batch) if !store.has_capacity_as_follower(id, batch.len()) => Some(batch.len()),
         Entry::Batch(_) | Entry::EpochStart { .. } => None,
     }
 }
@@ -352,12 +352,12 @@ fn take_next<M>(
                 && let Some(rest) = rest_of(&header, end.offset)
             {
                 let header = BatchHeader::parse(&rest).ok()?;
-                store.append_copy(id, &header, &rest).ok()?;
+                store.append_as_follower(id, &header, &rest).ok()?;
             } else {
                 if end != at {
                     store.cut(id, at, effects).ok()?;
                 }
-                store.append_copy(id, &header, batch).ok()?;
+                store.append_as_follower(id, &header, batch).ok()?;
             }
             Some(next)
         }

@@ -19,7 +19,7 @@ use crate::store::Store;
 use crate::time::Mono;
 
 use super::Replicas;
-use super::balance::LACKS_AT_MOST;
+use super::balance::TRANSFER_LAG_MAX;
 use super::replica_state::Role;
 
 /// How long a disk counts as full after its node's last report, while a replica with free space can lead.
@@ -29,7 +29,7 @@ const BARELY_FULL_FOR: Duration = Duration::from_secs(5);
 /// The maximum age of a report that a node repeats continuously.
 pub(super) const SAID_WITHIN: Duration = Duration::from_secs(1);
 /// A replica on a full disk that lags for this long is assumed to have no space for the records.
-const FINDS_ROOM_WITHIN: Duration = Duration::from_secs(1);
+const FULL_DISK_LAG_MAX: Duration = Duration::from_secs(1);
 
 impl Replicas {
     /// Handles a peer's report that its disk has no space for records. The peer repeats it while the disk is full.
@@ -48,10 +48,10 @@ impl Replicas {
 
     /// Returns whether another node's disk is full, or was recently.
     pub(super) fn has_full_disk(&self, now: Mono, node: NodeId) -> bool {
-        self.said_full_within(FULL_FOR, now, node)
+        self.reported_full_within(FULL_FOR, now, node)
     }
 
-    fn said_full_within(&self, time: Duration, now: Mono, node: NodeId) -> bool {
+    fn reported_full_within(&self, time: Duration, now: Mono, node: NodeId) -> bool {
         let shards = self.heard.iter().filter(|(peer, _)| peer.node == node);
         shards.filter_map(|(_, heard)| heard.disk_full_at).any(|at| now < at + time)
     }
@@ -68,7 +68,7 @@ impl Replicas {
 
     /// Times out the requests that wait for a majority that full disks make impossible. The metadata is exempt: it has reserved space, and
     /// nothing can be decided until the outcome of its last change is known.
-    pub(super) fn look_for_stuck(&mut self, now: Mono, store: &mut Store) {
+    pub(super) fn check_stuck_partitions(&mut self, now: Mono, store: &mut Store) {
         self.stuck.clear();
         let full = self.full_disks();
         if full.is_empty() {
@@ -81,37 +81,39 @@ impl Replicas {
             };
             let end = partition.end();
             // A newly elected leader does not know its followers' progress yet.
-            if partition.high_watermark() == end || now < leading.since + FINDS_ROOM_WITHIN {
+            if partition.high_watermark() == end || now < leading.since + FULL_DISK_LAG_MAX {
                 continue;
             }
             let Voters(voters) = self.voters(id, store);
             let lacks = |voter: &&ReplicaId| {
                 let is_gone = voter.node != self.node && !self.is_heard(voter.node);
                 (is_gone || full.contains(&voter.node))
-                    && !leading.keeps_up(**voter, now, end, FINDS_ROOM_WITHIN)
+                    && !leading.keeps_up(**voter, now, end, FULL_DISK_LAG_MAX)
             };
             let lacking: Vec<&ReplicaId> = voters.iter().filter(lacks).collect();
             if lacking.len() * 2 >= voters.len() && lacking.iter().any(|voter| full.contains(&voter.node)) {
                 stuck.insert(id);
             }
         }
-        stuck.iter().for_each(|&id| store.give_up_majority(id));
+        stuck.iter().for_each(|&id| store.time_out_majority_waiters(id));
         self.stuck = stuck;
     }
 
     /// Hands over the partitions led here while the local disk has no space for records.
     pub(super) fn look_for_room(&mut self, now: Mono, store: &mut Store) {
-        if !store.lacks_disk_room() || self.is_leaving {
+        if !store.lacks_disk_space() || self.is_leaving {
             return;
         }
         let heard: BTreeSet<NodeId> = self.heard.keys().map(|peer| peer.node).collect();
-        let with_space: BTreeSet<NodeId> =
-            heard.into_iter().filter(|node| !self.said_full_within(BARELY_FULL_FOR, now, *node)).collect();
+        let with_space: BTreeSet<NodeId> = heard
+            .into_iter()
+            .filter(|node| !self.reported_full_within(BARELY_FULL_FOR, now, *node))
+            .collect();
         if with_space.len() < 2 {
             // A single other replica cannot form a majority without this one.
             return;
         }
-        let is_held_up = store.is_log_held_up();
+        let is_held_up = store.is_log_stalled();
         let led = self.copies.iter().filter(|(_, copy)| matches!(copy.role, Role::Leader(_)));
         for id in led.map(|(&id, _)| id).collect::<Vec<PartitionId>>() {
             let mut others = self.successors(id, store);
@@ -130,7 +132,7 @@ impl Replicas {
             }
             let end = partition.end();
             let can_lead = |other: &ReplicaId| {
-                leading.keeps_up(*other, now, end, LACKS_AT_MOST) && !copy.knows_damaged(now, *other)
+                leading.keeps_up(*other, now, end, TRANSFER_LAG_MAX) && !copy.knows_damaged(now, *other)
             };
             let next = others.into_iter().find(can_lead);
             if let Some(next) = next {

@@ -11,11 +11,11 @@ use crate::store::Store;
 use crate::time::Mono;
 
 use super::Replicas;
-use super::refill::KNOWS_AFTER;
+use super::refill::LEADER_WARM_UP;
 use super::replica_state::{Copy, Role};
 
 /// How long a replica may lag and still count as in sync.
-pub(super) const LAGS_AT_MOST: Duration = Duration::from_secs(5);
+pub(super) const IN_SYNC_LAG_MAX: Duration = Duration::from_secs(5);
 /// The time within which reachable replicas respond to a new leader.
 const RESPOND_WITHIN: Duration = Duration::from_millis(300);
 
@@ -82,7 +82,7 @@ impl Copy {
         if let Role::Leader(leading) = &self.role {
             let others = leading.followers.iter().map(|follower| follower.id);
             let copies = others.filter(|other| self.has_in_sync(now, *other, end)).collect();
-            self.in_sync_before = InSyncBefore { copies, until: now + KNOWS_AFTER };
+            self.in_sync_before = InSyncBefore { copies, until: now + LEADER_WARM_UP };
         }
     }
 
@@ -96,7 +96,7 @@ impl Copy {
     fn has_in_sync(&self, now: Mono, other: ReplicaId, end: Offset) -> bool {
         match &self.role {
             Role::Leader(leading) if leading.matched(other).is_some() => {
-                leading.keeps_up(other, now, end, LAGS_AT_MOST)
+                leading.keeps_up(other, now, end, IN_SYNC_LAG_MAX)
             }
             _ => now < self.in_sync_before.until && self.in_sync_before.copies.contains(&other),
         }
@@ -123,9 +123,9 @@ impl Replicas {
     }
 
     /// Fails the waiting requests of partitions that have fewer in-sync replicas than required.
-    pub(super) fn look_for_copies(&mut self, now: Mono, store: &mut Store) {
+    pub(super) fn check_min_in_sync(&mut self, now: Mono, store: &mut Store) {
         for id in core::mem::take(&mut self.unanswered) {
-            if !store.has_unanswered(id) {
+            if !store.has_unacknowledged(id) {
                 continue;
             }
             let needed = self.copies.get(&id).map_or(0, |copy| copy.in_sync_min);
@@ -133,7 +133,7 @@ impl Replicas {
             let role = self.copies.get(&id).map(|copy| &copy.role);
             let knows = matches!(role, Some(Role::Leader(leading)) if now >= leading.since + RESPOND_WITHIN);
             if knows && self.in_sync(now, id, store) < needed {
-                store.give_up_unanswered(id);
+                store.time_out_unacknowledged(id);
             } else {
                 self.unanswered.insert(id);
             }
@@ -149,20 +149,25 @@ mod tests {
     fn replica_is_in_sync_while_it_has_the_log_end_of_a_while_ago() {
         let at = |seconds| Mono(0) + Duration::from_secs(seconds);
         let mut pace = ThrottleRate::new(at(0));
-        assert!(!pace.lags(at(5), Offset(0), Offset(9), LAGS_AT_MOST), "it has begun just now");
-        assert!(pace.lags(at(6), Offset(0), Offset(9), LAGS_AT_MOST));
-        assert!(!pace.lags(at(60), Offset(9), Offset(9), LAGS_AT_MOST), "nothing is lacking");
+        assert!(!pace.lags(at(5), Offset(0), Offset(9), IN_SYNC_LAG_MAX), "it has begun just now");
+        assert!(pace.lags(at(6), Offset(0), Offset(9), IN_SYNC_LAG_MAX));
+        assert!(!pace.lags(at(60), Offset(9), Offset(9), IN_SYNC_LAG_MAX), "nothing is lacking");
         // Always one second behind a log that grows.
         for second in 10..40 {
             pace.handle_matched(at(second), Offset(second as i64 - 1), Offset(second as i64));
             assert!(
                 second < 13
-                    || !pace.lags(at(second), Offset(second as i64 - 1), Offset(second as i64), LAGS_AT_MOST)
+                    || !pace.lags(
+                        at(second),
+                        Offset(second as i64 - 1),
+                        Offset(second as i64),
+                        IN_SYNC_LAG_MAX
+                    )
             );
         }
-        assert!(pace.lags(at(46), Offset(39), Offset(46), LAGS_AT_MOST));
+        assert!(pace.lags(at(46), Offset(39), Offset(46), IN_SYNC_LAG_MAX));
         pace.handle_caught_up(at(50));
-        assert!(!pace.lags(at(51), Offset(46), Offset(47), LAGS_AT_MOST), "the next was sent just now");
+        assert!(!pace.lags(at(51), Offset(46), Offset(47), IN_SYNC_LAG_MAX), "the next was sent just now");
     }
 
     #[test]
@@ -172,7 +177,7 @@ mod tests {
         let mut look = |matched, end| {
             now = now + Duration::from_secs(3);
             pace.handle_matched(now, Offset(matched), Offset(end));
-            !pace.lags(now, Offset(matched), Offset(end), LAGS_AT_MOST)
+            !pace.lags(now, Offset(matched), Offset(end), IN_SYNC_LAG_MAX)
         };
         assert_eq!([look(10, 10), look(10, 20), look(10, 400), look(10, 900)], [true, true, false, false]);
         assert_eq!([look(30, 900), look(500, 900), look(899, 900)], [false; 3], "it is back");

@@ -16,7 +16,7 @@ use super::replica_state::Role;
 
 /// Identifies a request to confirm that this node leads a partition.
 #[derive(Clone, Copy, Debug)]
-pub struct RollCall {
+pub struct LeadershipCheck {
     partition: PartitionId,
     epoch: LeaderEpoch,
     number: u64,
@@ -61,16 +61,20 @@ impl Follower {
 
 impl Replicas {
     /// Starts confirming that this node still leads a partition. Returns `None` if it is known not to.
-    pub fn call_roll(&mut self, partition: PartitionId) -> Option<RollCall> {
+    pub fn start_leadership_check(&mut self, partition: PartitionId) -> Option<LeadershipCheck> {
         let copy = self.copies.get_mut(&partition)?;
         let Role::Leader(leading) = &mut copy.role else { return None };
-        leading.roll_calls += 1;
+        leading.leadership_checks += 1;
         self.due.insert(partition);
-        Some(RollCall { partition, epoch: copy.epoch, number: leading.roll_calls })
+        Some(LeadershipCheck { partition, epoch: copy.epoch, number: leading.leadership_checks })
     }
 
     /// Returns the current status of a leadership confirmation.
-    pub fn attendance(&self, RollCall { partition, epoch, number }: RollCall, store: &Store) -> Attendance {
+    pub fn attendance(
+        &self,
+        LeadershipCheck { partition, epoch, number }: LeadershipCheck,
+        store: &Store,
+    ) -> Attendance {
         let copy = self.copies.get(&partition).filter(|copy| copy.epoch == epoch);
         let Some((copy, log)) = copy.zip(store.partition(partition)) else {
             return Attendance::LeadsNoLonger;
@@ -92,7 +96,7 @@ impl Replicas {
     }
 
     /// Counts a follower's append response towards leadership confirmation.
-    pub(super) fn note_attendance(&mut self, (id, epoch, from): Head, round: u32, answer: Answer) {
+    pub(super) fn note_leadership_ack(&mut self, (id, epoch, from): Head, round: u32, answer: Answer) {
         let Some(copy) = self.copies.get_mut(&id).filter(|copy| copy.epoch == epoch) else { return };
         // A damaged replica does not count, because it may have forgotten a vote.
         if let (Role::Leader(leading), Answer::Durable(_) | Answer::Lacks(_)) = (&mut copy.role, answer)
@@ -160,7 +164,7 @@ mod tests {
             Answer::Durable(self.0.partition(ID).unwrap().shape().end_position())
         }
 
-        fn attendance(&self, call: RollCall) -> Attendance {
+        fn attendance(&self, call: LeadershipCheck) -> Attendance {
             self.1.attendance(call, &self.0)
         }
     }
@@ -168,9 +172,9 @@ mod tests {
     #[test]
     fn only_an_answer_to_what_was_asked_later_shows_that_a_leader_leads() {
         let mut leader = Leader::new();
-        let first = leader.1.call_roll(ID).unwrap();
+        let first = leader.1.start_leadership_check(ID).unwrap();
         let round = leader.asks(Mono(1)).unwrap();
-        let second = leader.1.call_roll(ID).unwrap();
+        let second = leader.1.start_leadership_check(ID).unwrap();
         assert_eq!(leader.asks(Mono(1)), None, "one at a time");
         leader.hear(EPOCH, round - 1, leader.has_all());
         leader.hear(LeaderEpoch(1), round, leader.has_all());
@@ -184,13 +188,13 @@ mod tests {
         let round = leader.asks(Mono(1)).unwrap();
         leader.hear(LeaderEpoch(3), round, Answer::Outdated);
         assert_eq!(leader.attendance(second), Attendance::LeadsNoLonger);
-        assert!(leader.1.call_roll(ID).is_none());
+        assert!(leader.1.start_leadership_check(ID).is_none());
     }
 
     #[test]
     fn a_call_that_is_lost_is_repeated() {
         let mut leader = Leader::new();
-        let call = leader.1.call_roll(ID).unwrap();
+        let call = leader.1.start_leadership_check(ID).unwrap();
         leader.asks(Mono(1)).unwrap();
         let later = Mono(1) + 2 * ANSWERED_WITHIN;
         leader.1.check_overdue_responses(later, &leader.0);

@@ -16,7 +16,7 @@ use super::Replicas;
 use super::catching_up::SegmentRead;
 use super::election::Head;
 use super::follower::{Follower, Lag};
-use super::loss::begins_era_unsafely;
+use super::loss::has_undurable_recovery_epoch;
 use super::message::{Answer, Message};
 use super::position::Position;
 use super::replica_state::Role;
@@ -35,7 +35,7 @@ pub(super) struct Leading {
     /// The replicas that reported damage, each with the other voters that have not responded since.
     pub(super) unheard: BTreeMap<ReplicaId, BTreeSet<ReplicaId>>,
     /// The number of leadership confirmations that it has started.
-    pub(super) roll_calls: u64,
+    pub(super) leadership_checks: u64,
 }
 
 impl Leading {
@@ -48,7 +48,7 @@ impl Leading {
             followers,
             first_round: 0,
             unheard: BTreeMap::new(),
-            roll_calls: 0,
+            leadership_checks: 0,
         }
     }
 
@@ -61,8 +61,11 @@ impl Leading {
     }
 
     /// Probes the followers on `node`, which may lack what they were sent or not know this leader.
-    pub(super) fn ask_anew(&mut self, node: NodeId) {
-        self.followers.iter_mut().filter(|follower| follower.id.node == node).for_each(Follower::ask_anew);
+    pub(super) fn schedule_follower_probe(&mut self, node: NodeId) {
+        self.followers
+            .iter_mut()
+            .filter(|follower| follower.id.node == node)
+            .for_each(Follower::schedule_follower_probe);
     }
 
     /// Sets the followers to exactly these replicas.
@@ -158,17 +161,17 @@ impl Replicas {
                     follower.said.get_or_insert_default().handle_matched(now, position.offset, end);
                 }
                 self.commit(id, store);
-                self.go_on_transferring(now, id, store);
+                self.advance_transfer(now, id, store);
             }
             Answer::Lacks(position) if round == follower.round => {
                 if let Some(partition) = store.partition(id) {
                     let shape = partition.shape();
                     let next = shape.at_most(position);
                     let has_no_room = position >= shape.start && follower.has_no_room(next);
-                    if has_no_room && !follower.may_have_room(next) {
+                    if has_no_room && !follower.should_resend_now(next) {
                         // Probe it after a delay, and resend the high watermark.
                         follower.lacks_room = true;
-                        follower.told_high_watermark = Offset(-1);
+                        follower.sent_high_watermark = Offset(-1);
                         self.open.insert(id);
                         return;
                     }
@@ -205,7 +208,7 @@ impl Replicas {
         let answered = matched.get(majority.max(copy.in_sync_min - 1)).copied().flatten();
         let is_first = !core::mem::replace(&mut leading.is_confirmed, true);
         let before = partition.high_watermark();
-        store.commit_on(id, committed, answered.unwrap_or(Offset(-1)));
+        store.commit_as_leader(id, committed, answered.unwrap_or(Offset(-1)));
         if answered != Some(committed) {
             self.unanswered.insert(id);
         }
@@ -230,11 +233,11 @@ impl Replicas {
         store: &mut Store,
         effects: &mut Effects<M>,
     ) {
-        self.keep_what_is_needed(now, id, store);
+        self.cancel_unsafe_refills(now, id, store);
         let Some(partition) = store.partition(id) else { return };
         let Some(copy) = self.copies.get_mut(&id) else { return };
         let (me, epoch) = (copy.me, copy.epoch);
-        if begins_era_unsafely(partition) {
+        if has_undurable_recovery_epoch(partition) {
             self.open.insert(id);
             return;
         }
@@ -255,7 +258,7 @@ impl Replicas {
             let is_sent = is_reachable && !follower.replaces;
             follower.was_sent_all &= is_sent;
             if is_sent {
-                follower.call(leading.roll_calls);
+                follower.call(leading.leadership_checks);
             }
             let is_arriving = arriving.contains(&follower.id);
             while is_sent
@@ -269,7 +272,7 @@ impl Replicas {
             }
             let is_throttled = is_arriving && !self.throttle.is_free(now);
             follower.was_sent_all &= !is_throttled;
-            let may_read = is_reachable && !is_throttled && follower.has_room_for_pieces();
+            let may_read = is_reachable && !is_throttled && follower.can_read_more_chunks();
             match follower.lags.filter(|_| may_read) {
                 Some(Lag::Segment) if follower.next.offset >= partition.log_start() => {
                     lagging.push((follower.id, follower.round, Some(follower.next)));
@@ -314,9 +317,9 @@ impl Replicas {
                     follower.answered = now;
                 }
                 if follower.is_overdue(now) {
-                    follower.ask_overdue(now);
+                    follower.probe_overdue(now);
                 }
-                follower.is_new |= follower.told_high_watermark < partition.high_watermark();
+                follower.is_new |= follower.sent_high_watermark < partition.high_watermark();
             }
             self.due.insert(id);
         }

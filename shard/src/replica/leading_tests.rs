@@ -14,16 +14,16 @@ fn reads_for_a_replica_on_a_slow_disk_do_not_outpace_its_writes() {
     let at = |offset| Position { epoch: LeaderEpoch(1), offset: Offset(offset) };
     let mut follower = Follower::new(ReplicaId { node: NodeId(2), copy: 1 }, at(0), Mono(0));
     for piece in 1..=8 {
-        assert!(follower.has_room_for_pieces(), "piece {piece}");
+        assert!(follower.can_read_more_chunks(), "piece {piece}");
         follower.handle_sent(Mono(0), at(piece), 128 << 10);
     }
-    assert!(!follower.has_room_for_pieces());
+    assert!(!follower.can_read_more_chunks());
     follower.handle_durable(Mono(0), LeaderEpoch(1), at(1), Offset(100));
-    assert!(follower.has_room_for_pieces());
+    assert!(follower.can_read_more_chunks());
 }
 
 #[test]
-fn who_has_no_room_is_sent_the_same_again_only_when_it_was_asked_since() {
+fn full_follower_gets_a_resend_only_after_a_new_probe() {
     let at = |offset| Position { epoch: LeaderEpoch(1), offset: Offset(offset) };
     let mut follower = Follower::new(ReplicaId { node: NodeId(2), copy: 1 }, at(0), Mono(0));
     follower.handle_sent(Mono(0), at(1), 1);
@@ -35,7 +35,7 @@ fn who_has_no_room_is_sent_the_same_again_only_when_it_was_asked_since() {
 }
 
 #[test]
-fn who_had_no_room_is_asked_soon_and_then_less_and_less_often() {
+fn full_follower_is_probed_soon_and_then_with_backoff() {
     let at = |offset| Position { epoch: LeaderEpoch(1), offset: Offset(offset) };
     let mut follower = Follower::new(ReplicaId { node: NodeId(2), copy: 1 }, at(0), Mono(0));
     follower.handle_sent(Mono(0), at(1), 1);
@@ -47,16 +47,16 @@ fn who_had_no_room_is_asked_soon_and_then_less_and_less_often() {
         assert!(!follower.is_overdue(now), "{within} ms");
         now = now + Duration::from_nanos(1);
         assert!(follower.is_overdue(now), "{within} ms");
-        follower.ask_overdue(now);
+        follower.probe_overdue(now);
     }
     follower.handle_durable(now, LeaderEpoch(1), at(1), Offset(1));
     follower.handle_sent(now, at(2), 1);
     follower.lacks_room = true;
-    assert!(follower.is_overdue(now + 2 * ROOM_WITHIN), "it has found room since");
+    assert!(follower.is_overdue(now + 2 * SPACE_WAIT_MAX), "it has found room since");
 }
 
 #[test]
-fn who_says_that_it_lacks_what_it_was_sent_gets_it_again_at_once_and_is_then_asked_soon() {
+fn follower_missing_sent_data_gets_an_immediate_resend_and_an_early_probe() {
     let (mut store, mut replicas) = (store(8 << 20), Replicas::new(NodeId(1), 1));
     let [me, other] = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 1 });
     let (id, epoch) = (PartitionId::new(TopicId([1; 16]), PartitionIndex(0)), LeaderEpoch(1));
@@ -71,7 +71,7 @@ fn who_says_that_it_lacks_what_it_was_sent_gets_it_again_at_once_and_is_then_ask
     let lacks = Answer::Lacks(Position::default());
     for (round, asked) in [(0, Asked::No), (1, Asked::Soon)] {
         replicas.handle_response(Mono(1), (id, epoch, other), round, lacks, &mut store);
-        replicas.check_overdue_responses(Mono(1) + 2 * ROOM_WITHIN, &store);
+        replicas.check_overdue_responses(Mono(1) + 2 * SPACE_WAIT_MAX, &store);
         let Role::Leader(leading) = &mut replicas.copies.get_mut(&id).unwrap().role else {
             panic!("it leads")
         };
@@ -124,7 +124,7 @@ fn replica_removed_by_an_epoch_is_notified_only_after_that_is_committed() {
 }
 
 #[test]
-fn who_has_to_wait_for_old_records_hears_at_once_that_there_are_some() {
+fn follower_waiting_for_old_records_learns_immediately_that_they_exist() {
     let (mut store, id) = (store(8 << 20), PartitionId::new(TopicId([1; 16]), PartitionIndex(0)));
     store.create_replica(id);
     // Nothing before that is in memory.

@@ -23,7 +23,7 @@ const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
 
 impl Replicas {
     /// Ensures that an entry is committed after each deletion that a request is waiting for.
-    pub(super) fn look_for_deletions(&mut self, now: Mono, store: &mut Store) {
+    pub(super) fn check_pending_deletions(&mut self, now: Mono, store: &mut Store) {
         while let Some(id) = store.poll_deleting() {
             self.deleting.entry(id).or_insert((Position::default(), now));
         }
@@ -31,19 +31,19 @@ impl Replicas {
             let Some(end) = store.deletion_waits_behind(id) else { continue };
             let since = if end == seen { since } else { now };
             if now >= since + ANSWERED_WITHIN {
-                store.give_up_deletions(id);
+                store.time_out_deletions(id);
                 continue;
             }
             self.deleting.insert(id, (end, since));
             // Wait one check first, because a record may arrive by then.
-            if end == seen && self.needs_epoch_behind(now, id, end, store) {
+            if end == seen && self.needs_epoch_after(now, id, end, store) {
                 self.stand(now, id, None, store);
             }
         }
     }
 
     /// Returns whether a log led here still ends at `end`, and a majority has all of it and would vote for this replica again.
-    fn needs_epoch_behind(&self, now: Mono, id: PartitionId, end: Position, store: &Store) -> bool {
+    fn needs_epoch_after(&self, now: Mono, id: PartitionId, end: Position, store: &Store) -> bool {
         let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { return false };
         let Role::Leader(leading) = &copy.role else { return false };
         let Voters(voters) = partition.voters().unwrap_or(&copy.initial);
@@ -56,7 +56,7 @@ impl Replicas {
         end == Position { epoch: partition.leader_epoch(), offset: partition.end() }
             && leading.is_confirmed
             && self.may_lead()
-            && self.elections.has_room_for(id)
+            && self.elections.has_capacity_for(id)
             // During a transfer another replica is about to lead, and the client will retry there.
             && !self.transfers.contains_key(&id)
             && !self.unsound.contains(&id)

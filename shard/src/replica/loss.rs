@@ -17,22 +17,22 @@ use crate::time::Mono;
 
 use super::Replicas;
 use super::position::Position;
-use super::refill::gives_none;
+use super::refill::is_refill_vote;
 use super::replica_state::Role;
 
 /// The number of epochs in a recovery generation. A replica that continues without most voters uses the first epoch of the next one. Lost
 /// replicas may have begun epochs among themselves, and if one reappears, its records must not be mistaken for those written since.
-const EPOCHS_OF_ERA: i32 = 1_000_000;
+const EPOCHS_PER_RECOVERY: i32 = 1_000_000;
 /// A log within this many epochs of the end of its recovery generation has used it up through elections, and continues in the next.
-const LAST_OF_ERA: i32 = 1_000;
+const RECOVERY_EPOCH_MARGIN: i32 = 1_000;
 
 const fn era(epoch: LeaderEpoch) -> i32 {
-    epoch.get() / EPOCHS_OF_ERA
+    epoch.get() / EPOCHS_PER_RECOVERY
 }
 
 /// Returns whether the log's newest epoch starts a recovery generation and is not durable yet. After a crash, replicas that had heard of it
 /// would be ahead of the one that has all the data.
-pub(super) fn begins_era_unsafely(partition: &Partition) -> bool {
+pub(super) fn has_undurable_recovery_epoch(partition: &Partition) -> bool {
     era(partition.durable().epoch) < era(partition.leader_epoch())
 }
 
@@ -82,7 +82,7 @@ impl Replicas {
         }
         (copy.heirs, copy.ahead) = (Some(heirs), Position::default());
         // Discard the votes so far, which were given in an epoch that lost replicas may also have used.
-        copy.role = Role::Canvassing { willing: BTreeSet::new() };
+        copy.role = Role::PreCandidate { willing: BTreeSet::new() };
         copy.pre_votes_started = 0;
         self.arm_for_retry(now, id);
         true
@@ -113,9 +113,9 @@ impl Replicas {
             return;
         }
         let is_damaged = partition.is_unproven();
-        let was_being_filled = gives_none(vote) || !self.named_voters(id, store).0.contains(&me);
+        let was_being_filled = is_refill_vote(vote) || !self.named_voters(id, store).0.contains(&me);
         // Both fail only while the log is closing. No leader has been elected then, and the next run starts from the same state.
-        if gives_none(vote) && store.vote(id, Vote { epoch, candidate: None }).is_err()
+        if is_refill_vote(vote) && store.vote(id, Vote { epoch, candidate: None }).is_err()
             || is_damaged && store.salvage(id).is_err()
         {
             return;
@@ -154,7 +154,7 @@ impl Replicas {
     pub(super) fn epoch_before(&self, id: PartitionId, store: &Store) -> LeaderEpoch {
         let known = self.epoch(id).unwrap_or_default();
         if self.has_lost_voters(id, store) {
-            return LeaderEpoch((era(known) + 1).saturating_mul(EPOCHS_OF_ERA) - 1);
+            return LeaderEpoch((era(known) + 1).saturating_mul(EPOCHS_PER_RECOVERY) - 1);
         }
         known
     }
@@ -168,7 +168,7 @@ impl Replicas {
     pub(super) fn may_stand_after(&self, id: PartitionId, store: &Store) -> bool {
         let (Some(known), Some(partition)) = (self.epoch(id), store.partition(id)) else { return false };
         let last = partition.shape().end_position().epoch;
-        era(known) <= era(LeaderEpoch(last.get().saturating_add(LAST_OF_ERA)))
+        era(known) <= era(LeaderEpoch(last.get().saturating_add(RECOVERY_EPOCH_MARGIN)))
             || self.has_lost_voters(id, store)
     }
 }

@@ -14,10 +14,10 @@ use crate::store::Store;
 use crate::time::Mono;
 
 use super::Replicas;
-use super::balance::LACKS_AT_MOST;
+use super::balance::TRANSFER_LAG_MAX;
 use super::leading::Leading;
 use super::moves::Mandate;
-use super::refill::KNOWS_AFTER;
+use super::refill::LEADER_WARM_UP;
 use super::replica_state::{Copy, Role};
 
 /// The number of records that a learner may lack when it becomes a voter. Lacking only the most recent records also qualifies. Commits then
@@ -80,7 +80,7 @@ impl Replicas {
     }
 
     /// Makes one membership change in each partition led here whose voters differ from the desired ones.
-    pub(super) fn look_for_members(&mut self, now: Mono, store: &mut Store) {
+    pub(super) fn check_membership_changes(&mut self, now: Mono, store: &mut Store) {
         for id in core::mem::take(&mut self.changing) {
             let Some(copy) = self.copies.get(&id) else { continue };
             let Role::Leader(leading) = &copy.role else { continue };
@@ -93,7 +93,7 @@ impl Replicas {
                 Some(Next::Voters(voters)) if copy.may_change_voters() => {
                     self.stand(now, id, Some(voters), store);
                 }
-                Some(Next::Leader(next)) if now >= leading.since + KNOWS_AFTER => {
+                Some(Next::Leader(next)) if now >= leading.since + LEADER_WARM_UP => {
                     self.give_way(now, id, next, store);
                 }
                 _ => {}
@@ -157,7 +157,7 @@ impl View<'_> {
     /// Returns whether a replica's lag is so small that waiting for it is unnoticeable.
     fn keeps_up(&self, id: ReplicaId) -> bool {
         self.is_whole(id)
-            && self.leading.keeps_up(id, self.replicas.looked_at, self.partition.end(), LACKS_AT_MOST)
+            && self.leading.keeps_up(id, self.replicas.looked_at, self.partition.end(), TRANSFER_LAG_MAX)
     }
 
     /// Promotes a learner that has caught up to a voter.

@@ -9,20 +9,20 @@
 //!
 //! | rule | enforced by |
 //! |---|---|
-//! | A replica votes once per epoch, never for a log behind its own, and responds once that is durable. | `handle_asked`, `give_vote`, `stand` |
+//! | A replica votes once per epoch, never for a log behind its own, and responds once that is durable. | `handle_asked`, `grant_vote`, `stand` |
 //! | It follows no leader of an older epoch, and steps down when it learns of a newer one. | `handle_append`, `handle_restart`, `observe` |
 //! | Only a conflict truncates its log, after the last position (epoch and offset) that both logs have. | `take` |
 //! | It acknowledges only what is durable and proven to match its leader's log. | `acknowledge` |
 //! | A record is committed when a majority of the latest voters has it and the start of its leader's epoch. | `commit` |
 //! | The leader's commit offset applies only as far as both logs are proven to match. | `handle_append`, `handle_committed` |
 //! | A log is reset to the start of another only if it lacks that start, and it keeps its vote. | `LogShape::needs`, `handle_restart` |
-//! | A deletion is acknowledged once a later entry is committed, which no replica takes before the log start. | `take`, `look_for_deletions` |
-//! | Voters change one at a time, once the start of the leader's epoch is committed. | `look_for_members` |
+//! | A deletion is acknowledged once a later entry is committed, which no replica takes before the log start. | `take`, `check_pending_deletions` |
+//! | Voters change one at a time, once the start of the leader's epoch is committed. | `check_membership_changes` |
 //! | A replica without a vote is sent nothing before then. | `feed` |
 //! | The voters of a moved partition change only by decisions made since its leader was elected. | `may_change_voters` |
-//! | A replica that lost acknowledged data does not vote until it has everything again. | `no_vote`, `look_for_votes` |
+//! | A replica that lost acknowledged data does not vote until it has everything again. | `no_vote`, `restore_vote_if_refilled` |
 //! | One that may have lost a vote acknowledges nothing until all others follow the same leader. | `can_spare`, `note_follows` |
-//! | If most voters are permanently lost, a replica continues only if all survivors vote for it. | `inherit`, `are_enough` |
+//! | If most voters are permanently lost, a replica continues only if all survivors vote for it. | `inherit`, `is_election_quorum` |
 //! | It does so in a new range of a million epochs, in which no replica stands that has only heard of it. | `epoch_before`, `may_stand_after` |
 //!
 //! Reading order: `position` (log comparison), `message`, this file (the replicas of a shard), `election`, `leading`, `follower`,
@@ -79,7 +79,7 @@ use catching_up::CatchingUp;
 use election_limit::Elections;
 use message::{Body, Message};
 use outbox::Outbox;
-use pause::LOOKS_WITHIN;
+use pause::PEER_CHECK_GAP_MAX;
 use position::Position;
 use refill::epoch_of;
 use replica_state::{Copy, Role};
@@ -168,7 +168,7 @@ pub struct Replicas {
     is_leaving: bool,
     /// Local replicas that are damaged.
     unsound: BTreeSet<PartitionId>,
-    told_damage_at: Mono,
+    damage_reported_at: Mono,
     catching_up: CatchingUp,
     throttle: Throttle,
     looks: Looks,
@@ -208,7 +208,7 @@ impl Replicas {
             is_stalled: false,
             is_leaving: false,
             unsound: BTreeSet::new(),
-            told_damage_at: Mono::default(),
+            damage_reported_at: Mono::default(),
             catching_up: CatchingUp::default(),
             throttle: Throttle::default(),
             looks: Looks::default(),
@@ -243,7 +243,7 @@ impl Replicas {
                 let begun = partition.shape().start_of(copy.epoch)?;
                 following.committed.map(|committed| committed.max(begun))
             }
-            Role::Canvassing { .. } | Role::Candidate { .. } => None,
+            Role::PreCandidate { .. } | Role::Candidate { .. } => None,
         }
     }
 
@@ -318,11 +318,11 @@ impl Replicas {
         let orphans: Vec<PartitionId> =
             self.copies.iter().filter(|(_, copy)| copy.leader() == Some(peer)).map(|(&id, _)| id).collect();
         for id in orphans {
-            let rank = self.rank_behind(store, id, peer.node);
+            let rank = self.succession_rank(store, id, peer.node);
             self.forget_leader(id);
             self.arm(id, now + RANK_STEP * rank);
         }
-        self.look_for_majorities(now, store);
+        self.check_leader_quorums(now, store);
     }
 
     /// Handles a message from a peer.
@@ -347,7 +347,7 @@ impl Replicas {
             Body::Appended { round, answer } => {
                 self.handle_response(now, (id, epoch, from), round, answer, store);
                 self.note_follows(now, (id, epoch, from), round, store);
-                self.note_attendance((id, epoch, from), round, answer);
+                self.note_leadership_ack((id, epoch, from), round, answer);
             }
             Body::RequestVote { position, is_real } => {
                 self.note_ahead(id, from, position, store);
@@ -367,12 +367,12 @@ impl Replicas {
                 Some(Role::Leader(_)) => self.commit(id, store),
                 Some(_) => {
                     self.acknowledge(id, false, store);
-                    self.look_for_votes(id, store);
+                    self.restore_vote_if_refilled(id, store);
                 }
                 None => {}
             }
         }
-        self.tell_of_room(store);
+        self.report_freed_capacity(store);
         while let Some(id) = store.poll_damaged() {
             self.handle_damage(id);
         }
@@ -398,7 +398,7 @@ impl Replicas {
             self.handle_timers(now, store);
         }
         if now >= self.looked_at + HEARTBEAT_EVERY {
-            self.look_around(now, store);
+            self.run_periodic_checks(now, store);
         }
     }
 
@@ -412,7 +412,7 @@ impl Replicas {
         }
         while let Some(&(due, id)) = self.timers.first()
             && due <= now
-            && self.elections.has_room_for(id)
+            && self.elections.has_capacity_for(id)
         {
             self.disarm(id);
             self.start_pre_vote(now, id, store);
@@ -420,31 +420,31 @@ impl Replicas {
     }
 
     /// Runs the periodic checks for conditions that no message signals.
-    fn look_around(&mut self, now: Mono, store: &mut Store) {
+    fn run_periodic_checks(&mut self, now: Mono, store: &mut Store) {
         let span = now.since(self.looked_at);
-        let has_paused = span > LOOKS_WITHIN;
+        let has_paused = span > PEER_CHECK_GAP_MAX;
         self.looked_at = now;
-        self.look_for_rate(span, store);
+        self.update_live_rate(span, store);
         if has_paused {
             self.handle_pause(now, span, store);
         }
-        self.look_for_silence(now, store);
-        self.look_for_elections(now);
+        self.check_silent_peers(now, store);
+        self.expire_slow_elections(now);
         // Writes queued before a pause may only be submitted now, which is not a stall.
         if !has_paused {
-            self.look_for_stall(now, store);
+            self.check_log_stall(now, store);
         }
         self.look_for_room(now, store);
-        self.look_for_stuck(now, store);
-        self.look_for_crowd(now, store);
+        self.check_stuck_partitions(now, store);
+        self.update_crowded_since(now, store);
         self.check_overdue_responses(now, store);
-        self.look_for_copies(now, store);
-        self.look_for_damage(now);
-        self.look_for_first_copies(now, store);
-        self.look_for_successors(now, store);
-        self.look_for_members(now, store);
-        self.look_for_deletions(now, store);
-        self.look_for_paces(now, store);
+        self.check_min_in_sync(now, store);
+        self.report_damage_to_leaders(now);
+        self.check_preferred_leaders(now, store);
+        self.check_transfers(now, store);
+        self.check_membership_changes(now, store);
+        self.check_pending_deletions(now, store);
+        self.sample_follower_progress(now, store);
     }
 
     /// Sends pending appends and updates to followers. Call this after the store's iteration, once appended batches are submitted to the
@@ -529,13 +529,13 @@ impl Replicas {
     }
 
     /// Returns this replica's rank among the successors of the leader `lost`.
-    fn rank_behind(&self, store: &Store, id: PartitionId, lost: NodeId) -> u32 {
+    fn succession_rank(&self, store: &Store, id: PartitionId, lost: NodeId) -> u32 {
         let successors = succession(id, &self.voters(id, store), lost);
         successors.iter().position(|voter| voter.node == self.node).unwrap_or(successors.len()) as u32
     }
 
     /// Declares peers lost that have been silent for too long.
-    fn look_for_silence(&mut self, now: Mono, store: &mut Store) {
+    fn check_silent_peers(&mut self, now: Mono, store: &mut Store) {
         let silent = self.heard.iter().filter(|(_, heard)| now.since(heard.last) > SILENCE_MAX);
         for peer in silent.map(|(&peer, _)| peer).collect::<Vec<_>>() {
             self.silent.push_back(peer);
@@ -544,7 +544,7 @@ impl Replicas {
     }
 
     /// Steps down in every partition whose majority is unreachable. Another replica may lead, and requests must not wait here.
-    fn look_for_majorities(&mut self, now: Mono, store: &mut Store) {
+    fn check_leader_quorums(&mut self, now: Mono, store: &mut Store) {
         let nodes: BTreeSet<NodeId> = self.heard.keys().map(|peer| peer.node).collect();
         let leading = self.copies.iter().filter(|(_, copy)| matches!(copy.role, Role::Leader(_)));
         let alone: Vec<PartitionId> = leading

@@ -29,7 +29,7 @@ impl Outbox {
     }
 
     /// Delivers a message to its own sender once commit group `sequence` is durable.
-    pub(super) fn tell_own_after(&mut self, sequence: Sequence, message: Message) {
+    pub(super) fn send_to_self_after(&mut self, sequence: Sequence, message: Message) {
         self.own.push_back((sequence, message));
     }
 

@@ -14,16 +14,16 @@ use super::replica_state::{Copy, Role};
 use super::{HEARTBEAT_EVERY, Replicas, SILENCE_MAX};
 
 /// The maximum interval between periodic peer checks. A longer one means that the shard was paused.
-pub(super) const LOOKS_WITHIN: Duration = HEARTBEAT_EVERY.saturating_mul(2);
+pub(super) const PEER_CHECK_GAP_MAX: Duration = HEARTBEAT_EVERY.saturating_mul(2);
 
 /// The time after a pause within which the shard has heard from the current leader or declared it lost.
-const HEARD_WITHIN: Duration = SILENCE_MAX.saturating_add(LOOKS_WITHIN);
+const HEARD_WITHIN: Duration = SILENCE_MAX.saturating_add(PEER_CHECK_GAP_MAX);
 
 /// The time after a pause within which the shard has read the messages that arrived during it.
-const READ_WITHIN: Duration = LOOKS_WITHIN;
+const READ_WITHIN: Duration = PEER_CHECK_GAP_MAX;
 
 /// Returns whether peers consider a shard lost that is silent for `span`.
-fn is_taken_for_lost(span: Duration) -> bool {
+fn is_considered_lost(span: Duration) -> bool {
     span + HEARTBEAT_EVERY >= SILENCE_MAX
 }
 
@@ -33,9 +33,9 @@ impl Replicas {
     pub fn handle_time(&mut self, now: Mono, store: &mut Store) {
         self.forget_pause(now);
         let span = now.since(self.looked_at);
-        if self.looked_at > Mono::default() && is_taken_for_lost(span) {
+        if self.looked_at > Mono::default() && is_considered_lost(span) {
             (self.looked_at, self.woken_at) = (now, Some(now));
-            self.look_for_rate(span, store);
+            self.update_live_rate(span, store);
             self.handle_pause(now, span, store);
         }
     }
@@ -63,12 +63,12 @@ impl Replicas {
     /// election does not wait for a silence timeout. It does not disrupt a newer leader, which has at least the epoch that this replica
     /// stands for, and a majority's votes in it. A replica that was a candidate may be at a higher epoch, so it runs a pre-vote first.
     pub(super) fn handle_pause(&mut self, now: Mono, span: Duration, store: &mut Store) {
-        let missed = span.saturating_sub(LOOKS_WITHIN);
+        let missed = span.saturating_sub(PEER_CHECK_GAP_MAX);
         for heard in self.heard.values_mut() {
             heard.last = now.min(heard.last + missed);
         }
         // A node that is about to stop hands over its leaderships anyway.
-        if self.is_leaving || !is_taken_for_lost(span) {
+        if self.is_leaving || !is_considered_lost(span) {
             return;
         }
         for copy in self.copies.values_mut() {
@@ -96,7 +96,7 @@ impl Replicas {
                 self.forget_leader(id);
             } else if let Some(copy) = self.copies.get_mut(&id) {
                 // Votes from before the pause do not prove that no other replica leads now.
-                copy.role = Role::Canvassing { willing: BTreeSet::new() };
+                copy.role = Role::PreCandidate { willing: BTreeSet::new() };
             }
             // Stand as soon as an election slot is free.
             self.arm(id, now);
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn who_led_thousands_leads_none_of_them_and_stands_for_some_at_a_time() {
+    fn paused_leader_of_thousands_resigns_all_and_runs_elections_in_batches() {
         let (mut store, mut replicas) = (store(64 << 20), Replicas::new(NodeId(1), 1));
         let copies = [1, 2, 3].map(|node| ReplicaId { node: NodeId(node), copy: 1 });
         let voters = Voters(copies.to_vec());

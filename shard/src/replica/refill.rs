@@ -42,13 +42,13 @@ pub(super) const fn no_vote(epoch: LeaderEpoch) -> Vote {
 }
 
 /// Returns whether this vote marks a replica that is being refilled and does not vote.
-pub(super) fn gives_none(vote: Vote) -> bool {
+pub(super) fn is_refill_vote(vote: Vote) -> bool {
     vote.epoch > LAST_EPOCH
 }
 
 /// Returns the epoch below which a replica with this vote neither votes nor follows.
 pub(super) fn epoch_of(vote: Vote) -> LeaderEpoch {
-    if gives_none(vote) { LeaderEpoch(i32::MAX - vote.epoch.get()) } else { vote.epoch }
+    if is_refill_vote(vote) { LeaderEpoch(i32::MAX - vote.epoch.get()) } else { vote.epoch }
 }
 
 /// Returns whether a replica can lead and take part in elections.
@@ -58,17 +58,17 @@ pub(super) fn is_sound(partition: &Partition) -> bool {
 
 /// Returns whether a replica knows its past votes and may vote.
 pub(super) fn has_vote(partition: &Partition) -> bool {
-    !partition.is_unproven() && !gives_none(partition.vote())
+    !partition.is_unproven() && !is_refill_vote(partition.vote())
 }
 
 /// The interval at which a damaged replica reports its damage.
-const SAYS_EVERY: Duration = Duration::from_secs(1);
+const DAMAGE_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// A replica that has not reported damage for this long counts as repaired.
-const REPAIRED_AFTER: Duration = SAYS_EVERY.saturating_mul(3);
+const REPAIRED_AFTER: Duration = DAMAGE_REPORT_INTERVAL.saturating_mul(3);
 /// The time after which a new leader knows which followers are in sync.
-pub(super) const KNOWS_AFTER: Duration = Duration::from_secs(1);
+pub(super) const LEADER_WARM_UP: Duration = Duration::from_secs(1);
 /// The maximum lag of the replicas that form a majority without a damaged one.
-const LACK_AT_MOST: Duration = Duration::from_millis(200);
+const REFILL_QUORUM_LAG_MAX: Duration = Duration::from_millis(200);
 
 impl Copy {
     /// Returns whether another replica recently reported damage, in which case it declines to lead.
@@ -108,11 +108,11 @@ impl Replicas {
     }
 
     /// Reports the damage of local replicas to their leaders.
-    pub(super) fn look_for_damage(&mut self, now: Mono) {
-        if self.unsound.is_empty() || now < self.told_damage_at + SAYS_EVERY {
+    pub(super) fn report_damage_to_leaders(&mut self, now: Mono) {
+        if self.unsound.is_empty() || now < self.damage_reported_at + DAMAGE_REPORT_INTERVAL {
             return;
         }
-        self.told_damage_at = now;
+        self.damage_reported_at = now;
         for &id in &self.unsound {
             if let Some(copy) = self.copies.get(&id)
                 && let Role::Follower(following) = &copy.role
@@ -168,9 +168,9 @@ impl Replicas {
 
     /// Cancels pending refills if the other replicas no longer form a majority. A refill can be pending while its restart position is read
     /// from a segment.
-    pub(super) fn keep_what_is_needed(&mut self, now: Mono, id: PartitionId, store: &Store) {
+    pub(super) fn cancel_unsafe_refills(&mut self, now: Mono, id: PartitionId, store: &Store) {
         let Some(Role::Leader(leading)) = self.copies.get(&id).map(|copy| &copy.role) else { return };
-        let waiting = leading.followers.iter().filter(|follower| follower.waits_to_begin_anew());
+        let waiting = leading.followers.iter().filter(|follower| follower.awaits_restart_message());
         for copy in waiting.map(|follower| follower.id).collect::<Vec<ReplicaId>>() {
             if !self.can_spare(now, id, copy, store)
                 && let Some(Role::Leader(leading)) = self.copies.get_mut(&id).map(|copy| &mut copy.role)
@@ -190,20 +190,20 @@ impl Replicas {
             voter.node != damaged.node
                 && (**voter == copy.me
                     || self.is_heard(voter.node)
-                        && leading.keeps_up(**voter, now, partition.end(), LACK_AT_MOST))
+                        && leading.keeps_up(**voter, now, partition.end(), REFILL_QUORUM_LAG_MAX))
         };
         leading.is_confirmed
-            && now >= leading.since + KNOWS_AFTER
+            && now >= leading.since + LEADER_WARM_UP
             && leading.unheard.get(&damaged).is_some_and(BTreeSet::is_empty)
             && voters.0.iter().filter(keeps_up).count() * 2 > voters.0.len()
     }
 
     /// Restores the vote of a refilled replica once it has caught up.
-    pub(super) fn look_for_votes(&mut self, id: PartitionId, store: &mut Store) {
+    pub(super) fn restore_vote_if_refilled(&mut self, id: PartitionId, store: &mut Store) {
         let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { return };
         let Role::Follower(following) = &copy.role else { return };
         let durable = partition.durable();
-        if gives_none(partition.vote())
+        if is_refill_vote(partition.vote())
             && durable.epoch == copy.epoch
             && following.committed.is_some_and(|committed| durable.offset >= committed)
         {

@@ -56,7 +56,7 @@ pub(super) enum Role {
     /// The replica follows a leader, or waits for one.
     Follower(Following),
     /// The replica is running a pre-vote.
-    Canvassing {
+    PreCandidate {
         /// The replicas that granted a pre-vote.
         willing: BTreeSet<ReplicaId>,
     },
@@ -131,7 +131,7 @@ impl Copy {
 }
 
 /// Returns whether `those` form a quorum: more than half of the voters or, if that many are lost, all survivors.
-pub(super) fn are_enough(
+pub(super) fn is_election_quorum(
     heirs: Option<&Voters>,
     Voters(voters): &Voters,
     those: &BTreeSet<ReplicaId>,

@@ -20,7 +20,7 @@ const HANGS_AFTER: Duration = Duration::from_secs(1);
 impl Replicas {
     /// Resigns all leaderships while the log is stalled. Followers still receive this node's heartbeats, so they would otherwise wait for
     /// it.
-    pub(super) fn look_for_stall(&mut self, now: Mono, store: &mut Store) {
+    pub(super) fn check_log_stall(&mut self, now: Mono, store: &mut Store) {
         let hangs = store.writes_since().is_some_and(|since| now.since(since) > HANGS_AFTER);
         let hung_before = core::mem::replace(&mut self.is_stalled, hangs);
         if !hangs {
@@ -29,7 +29,8 @@ impl Replicas {
         if !hung_before {
             // Others may still follow a replica that led until its shard paused and is standing again. Notify them immediately that it
             // cannot lead.
-            let stands = |copy: &Copy| matches!(copy.role, Role::Canvassing { .. } | Role::Candidate { .. });
+            let stands =
+                |copy: &Copy| matches!(copy.role, Role::PreCandidate { .. } | Role::Candidate { .. });
             let standing = self.copies.iter().filter(|(_, copy)| stands(copy));
             for id in standing.map(|(&id, _)| id).collect::<Vec<PartitionId>>() {
                 self.start_pre_vote(now, id, store);

@@ -15,13 +15,13 @@ use crate::time::Mono;
 
 use super::Replicas;
 use super::full_disk::SAID_WITHIN;
-use super::in_sync::{LAGS_AT_MOST, ThrottleRate};
+use super::in_sync::{IN_SYNC_LAG_MAX, ThrottleRate};
 use super::replica_state::{Copy, Role};
 
 /// The interval between samples of follower progress.
-const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
+const POLLED_EVERY: Duration = Duration::from_secs(1);
 /// A replica that was caught up within this time only lacks what is in flight. For idle replicas each sample confirms this.
-const UNDER_WAY_WITHIN: Duration = LOOKED_AT_EVERY.saturating_mul(2);
+const IN_FLIGHT_LAG_MAX: Duration = POLLED_EVERY.saturating_mul(2);
 
 /// The status of one replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,7 +90,7 @@ impl Said {
 
     /// Returns whether the follower lacks nothing but what is in flight.
     pub(super) fn is_whole(&self, now: Mono, end: Offset) -> bool {
-        !self.pace.lags(now, self.matched, end, UNDER_WAY_WITHIN)
+        !self.pace.lags(now, self.matched, end, IN_FLIGHT_LAG_MAX)
     }
 }
 
@@ -117,7 +117,7 @@ impl Replicas {
             let reached = leading.reached(other).map(|reached| reached.max(partition.log_start()));
             let lacks = lag.or(reached.map(behind));
             let is_in_sync = self.is_heard(other.node)
-                && leading.keeps_up(other, self.looked_at, partition.end(), LAGS_AT_MOST);
+                && leading.keeps_up(other, self.looked_at, partition.end(), IN_SYNC_LAG_MAX);
             ReplicaSyncStatus { node: other.node, is_in_sync, lag, lacks }
         };
         copies.into_iter().map(status).collect()
@@ -151,7 +151,7 @@ impl Replicas {
     }
 
     /// Returns how often a replica of a partition led here has left the in-sync set since startup. Absences under a second may be missed.
-    pub const fn copies_left_sync(&self) -> u64 {
+    pub const fn isr_shrinks(&self) -> u64 {
         self.looks.left_sync
     }
 
@@ -192,7 +192,7 @@ impl Replicas {
                     let is_short = !is_moving || copy.under_repair(voters).next().is_some();
                     return (next.is_some() && is_short).then(|| (id, Vec::new()));
                 }
-                Role::Follower(_) | Role::Canvassing { .. } => return None,
+                Role::Follower(_) | Role::PreCandidate { .. } => return None,
             };
             // While a partition moves, it depends on all its voters, also on those that are to leave.
             let wanted = if is_moving { voters } else { &copy.wanted.0 };
@@ -225,11 +225,12 @@ impl Replicas {
             let following = match &copy.role {
                 Role::Follower(following) if following.leader.is_some() => following,
                 // Its leader has not reported its progress yet.
-                Role::Follower(_) | Role::Canvassing { .. } => return is_led(id),
+                Role::Follower(_) | Role::PreCandidate { .. } => return is_led(id),
                 Role::Candidate { .. } | Role::Leader(_) => return false,
             };
-            let lags =
-                |committed| following.pace.lags(self.looked_at, partition.end(), committed, UNDER_WAY_WITHIN);
+            let lags = |committed| {
+                following.pace.lags(self.looked_at, partition.end(), committed, IN_FLIGHT_LAG_MAX)
+            };
             let lacks_vote = !voters.contains(&copy.me) && !copy.mandate.learners().contains(&copy.me);
             // After a pause, what the leaders last reported is stale.
             self.has_just_woken() || lacks_vote || following.committed.is_none_or(lags)
@@ -238,8 +239,8 @@ impl Replicas {
     }
 
     /// Samples follower progress once per second, because caught-up followers send no responses.
-    pub(super) fn look_for_paces(&mut self, now: Mono, store: &Store) {
-        if now < self.looks.last_at + LOOKED_AT_EVERY {
+    pub(super) fn sample_follower_progress(&mut self, now: Mono, store: &Store) {
+        if now < self.looks.last_at + POLLED_EVERY {
             return;
         }
         self.looks.last_at = now;
@@ -248,7 +249,8 @@ impl Replicas {
                 leading.note_paces(now, partition.end());
                 let Voters(voters) = partition.voters().unwrap_or(&copy.initial);
                 for follower in &mut leading.followers {
-                    let keeps_up = |matched| !follower.pace.lags(now, matched, partition.end(), LAGS_AT_MOST);
+                    let keeps_up =
+                        |matched| !follower.pace.lags(now, matched, partition.end(), IN_SYNC_LAG_MAX);
                     let is_heard = self.heard.keys().any(|peer| peer.node == follower.id.node);
                     let is_in_sync = is_heard && follower.matched.is_some_and(keeps_up);
                     // Replicas that are being filled or were moved away do not count.

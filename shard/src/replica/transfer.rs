@@ -68,11 +68,11 @@ impl Replicas {
         }
         store.hold(id);
         self.transfers.insert(id, Transfer { to, until: now + CAUGHT_UP_WITHIN });
-        self.go_on_transferring(now, id, store);
+        self.advance_transfer(now, id, store);
     }
 
     /// Advances a transfer: steps down if a replica has caught up, or handles the timeout.
-    pub(super) fn go_on_transferring(&mut self, now: Mono, id: PartitionId, store: &mut Store) {
+    pub(super) fn advance_transfer(&mut self, now: Mono, id: PartitionId, store: &mut Store) {
         let Some(&Transfer { to, until }) = self.transfers.get(&id) else { return };
         let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { return };
         let Role::Leader(leading) = &copy.role else {
@@ -115,22 +115,22 @@ impl Replicas {
             // Delay this replica's own election, so that it does not compete with the successor.
             self.arm(id, now + 2 * ELECTED_WITHIN);
             self.successions.insert(id, Succession { epoch, copies, again_at: now });
-            self.tell_successor(now, id);
+            self.notify_successor(now, id);
         }
     }
 
     /// Handles transfers that have timed out and successors that did not win.
-    pub(super) fn look_for_successors(&mut self, now: Mono, store: &mut Store) {
+    pub(super) fn check_transfers(&mut self, now: Mono, store: &mut Store) {
         for id in self.transfers.keys().copied().collect::<Vec<_>>() {
-            self.go_on_transferring(now, id, store);
+            self.advance_transfer(now, id, store);
         }
         let due = self.successions.iter().filter(|(_, succession)| succession.again_at <= now);
         for id in due.map(|(&id, _)| id).collect::<Vec<_>>() {
-            self.tell_successor(now, id);
+            self.notify_successor(now, id);
         }
     }
 
-    fn tell_successor(&mut self, now: Mono, id: PartitionId) {
+    fn notify_successor(&mut self, now: Mono, id: PartitionId) {
         let (Some(copy), Some(succession)) = (self.copies.get(&id), self.successions.get_mut(&id)) else {
             self.successions.remove(&id);
             return;
@@ -155,7 +155,7 @@ impl Replicas {
             let message = Message { partition: id, epoch: copy.epoch, from: copy.me, body };
             return self.outbox.send(leader.node, message);
         }
-        if epoch >= copy.epoch && matches!(copy.role, Role::Follower(_) | Role::Canvassing { .. }) {
+        if epoch >= copy.epoch && matches!(copy.role, Role::Follower(_) | Role::PreCandidate { .. }) {
             self.observe(now, id, epoch, store);
             self.forget_leader(id);
             self.stand(now, id, None, store);
@@ -175,7 +175,7 @@ impl Replicas {
         if succession.copies.is_empty() {
             self.successions.remove(&id);
         } else if was_requested {
-            self.tell_successor(now, id);
+            self.notify_successor(now, id);
         }
     }
 

@@ -19,7 +19,7 @@ const SILENT_AFTER: Duration = Duration::from_secs(1);
 
 impl Replicas {
     /// While the budget is nearly full, grants the reserve to idle partitions that have a majority of replicas on responsive nodes.
-    pub(super) fn look_for_crowd(&self, now: Mono, store: &mut Store) {
+    pub(super) fn update_crowded_since(&self, now: Mono, store: &mut Store) {
         if !store.is_crowded() {
             return;
         }
@@ -95,7 +95,7 @@ mod tests {
         let taken = (1..99).take_while(|&index| produce(&mut store, index) != refused).count();
         assert!((30..50).contains(&taken), "{taken}");
         assert_eq!(produce(&mut store, 0), refused, "nobody knows that its copies answer");
-        replicas.look_for_crowd(Mono(1) + 2 * SILENT_AFTER, &mut store);
+        replicas.update_crowded_since(Mono(1) + 2 * SILENT_AFTER, &mut store);
         assert_eq!(produce(&mut store, 99), refused);
         assert_eq!(produce(&mut store, 0), ProduceOutcome::Waiting);
     }

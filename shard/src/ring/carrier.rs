@@ -53,7 +53,7 @@ pub(super) struct Carrier<H: Host, N: Engine> {
     pub(super) doorbell: Doorbell,
     pub(super) background: Option<Background>,
     /// Whether the shutdown event has been delivered to the host.
-    pub(super) shutdown_told: bool,
+    pub(super) shutdown_delivered: bool,
     pub(super) linger: Duration,
     spin: Duration,
     pub(super) now: Now,
@@ -93,7 +93,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
             wakes,
             doorbell,
             background: config.background,
-            shutdown_told: false,
+            shutdown_delivered: false,
             linger: config.linger,
             spin: config.spin,
             now,
@@ -105,7 +105,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
 
     /// Runs until the host stops the loop.
     pub(super) fn run(mut self) -> Result<Ended, RingError> {
-        self.hear_doorbell();
+        self.arm_doorbell();
         loop {
             self.turn()?;
             if let Some(reason) = self.stopping.take() {
@@ -124,7 +124,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
             + self.deliver_completions()
             + self.deliver_mail();
         if happened > 0 {
-            self.let_awaited_go()?;
+            self.submit_urgent_work()?;
             self.active = self.now.mono;
         }
         self.now.mono = clock::monotonic();
@@ -142,7 +142,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
 
     /// Submits latency-critical work before the host handles the slower rest of the iteration. Most sends complete immediately, and more
     /// may have arrived in the meantime. Those completions are handled in the same iteration.
-    fn let_awaited_go(&mut self) -> Result<(), RingError> {
+    fn submit_urgent_work(&mut self) -> Result<(), RingError> {
         for _ in 0..AWAITED_PER_TURN_MAX {
             self.now.mono = clock::monotonic();
             self.host.poll_awaited(self.now, &mut self.effects);
@@ -199,7 +199,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
     }
 
     /// Keeps a read armed on the doorbell.
-    pub(super) fn hear_doorbell(&mut self) {
+    pub(super) fn arm_doorbell(&mut self) {
         self.engine.start(Operation::Hear { doorbell: self.doorbell.as_raw_fd(), count: Box::new(0) });
     }
 

@@ -11,7 +11,7 @@ use super::carrier::Carrier;
 use super::clock;
 use super::connections::{Party, Phase, Receive};
 use super::engine::{Completion, Engine};
-use super::files::{WriteEnd, file_error, opening_error, read_goes_on, write_end};
+use super::files::{WriteProgress, file_error, opening_error, should_continue_read, write_progress};
 use super::operations::{FileCall, Operation};
 use super::outgoing::Outgoing;
 use super::tokens::Token;
@@ -35,7 +35,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
                 let address = address.as_socket().expect("only internet addresses are dialled");
                 self.connected(dial, socket, address, result);
             }
-            Operation::ReceiveLent { connection, .. } => {
+            Operation::ReceiveProvided { connection, .. } => {
                 self.received_lent(connection, result, buffer, emptied);
             }
             Operation::ReceiveInto { connection, buffer, .. } => {
@@ -55,20 +55,20 @@ impl<H: Host, N: Engine> Carrier<H, N> {
                 self.file_done(token, opened.map_err(opening_error));
             }
             FileCall::Write { file, position, bytes, sync } => {
-                match result.map(|count| write_end(bytes.len(), count)) {
-                    Ok(WriteEnd::Whole) => self.file_done(token, Ok(())),
-                    Ok(WriteEnd::GoesOn { behind }) => {
+                match result.map(|count| write_progress(bytes.len(), count)) {
+                    Ok(WriteProgress::Whole) => self.file_done(token, Ok(())),
+                    Ok(WriteProgress::GoesOn { behind }) => {
                         let (position, bytes) = (position + behind as u64, bytes.slice(behind..));
                         self.call(token, FileCall::Write { file, position, bytes, sync });
                     }
-                    Ok(WriteEnd::NoRoom) => self.file_done(token, Err(FileError::Full)),
+                    Ok(WriteProgress::NoRoom) => self.file_done(token, Err(FileError::Full)),
                     Err(errno) => self.file_done(token, Err(file_error(errno))),
                 }
             }
             FileCall::Read { file, position, length, buffer } => {
                 let filled = result.map(|count| (count, filled(buffer, count)));
                 match filled {
-                    Ok((count, buffer)) if read_goes_on(buffer.len(), length, count) => {
+                    Ok((count, buffer)) if should_continue_read(buffer.len(), length, count) => {
                         self.call(token, FileCall::Read { file, position, length, buffer });
                     }
                     Ok((_, buffer)) => self.file_event(token, Ok(FileOutcome::Read(buffer.freeze()))),
@@ -245,8 +245,8 @@ impl<H: Host, N: Engine> Carrier<H, N> {
     }
 
     fn heard(&mut self) {
-        if self.doorbell.shutdown_requested() && !self.shutdown_told {
-            self.shutdown_told = true;
+        if self.doorbell.shutdown_requested() && !self.shutdown_delivered {
+            self.shutdown_delivered = true;
             self.event(Event::Shutdown);
         }
         while let Some(inspected) = self.background.as_mut().and_then(Background::poll) {
@@ -259,7 +259,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
             self.event(Event::Computed { token, result });
         }
         self.handle_resolved();
-        self.hear_doorbell();
+        self.arm_doorbell();
     }
 
     /// Handles a failed wake-up. A shard that has exited needs none. Any other must be woken, or its mail would never be handled.

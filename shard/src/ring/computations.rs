@@ -10,7 +10,7 @@ use rustix::thread::{CpuSet, sched_setaffinity};
 
 use super::doorbell::Doorbell;
 use super::work_queue::WorkQueue;
-use crate::computation::{COMPUTATIONS_MAX, Computation, ComputationToken, Outcome, Uncomputed};
+use crate::computation::{COMPUTATIONS_MAX, Computation, ComputationError, ComputationToken, Outcome};
 
 /// The maximum number of threads per shard. They are started on demand.
 const THREADS_MAX: usize = 2;
@@ -32,7 +32,7 @@ pub(super) struct Computations {
 }
 
 /// A computation's token and result.
-pub(super) type Computed = (ComputationToken, Result<Outcome, Uncomputed>);
+pub(super) type Computed = (ComputationToken, Result<Outcome, ComputationError>);
 
 impl Computations {
     /// Creates a pool whose results ring `doorbell`.
@@ -52,12 +52,12 @@ impl Computations {
         &mut self,
         token: ComputationToken,
         computation: Computation,
-    ) -> Result<(), Uncomputed> {
+    ) -> Result<(), ComputationError> {
         if self.under_way == COMPUTATIONS_MAX {
-            return Err(Uncomputed::Busy);
+            return Err(ComputationError::Busy);
         }
         if self.threads.is_empty() {
-            self.grow().map_err(|_| Uncomputed::Busy)?;
+            self.grow().map_err(|_| ComputationError::Busy)?;
         }
         self.under_way += 1;
         if self.queue.push((token, computation)) && self.threads.len() < THREADS_MAX {
@@ -113,7 +113,7 @@ mod tests {
 
     use super::*;
 
-    fn next(computations: &mut Computations) -> (ComputationToken, Result<u64, Uncomputed>) {
+    fn next(computations: &mut Computations) -> (ComputationToken, Result<u64, ComputationError>) {
         loop {
             if let Some((token, result)) = computations.poll() {
                 return (token, result.map(|outcome| *outcome.downcast().expect("a number")));
@@ -151,7 +151,7 @@ mod tests {
         let mut computations = computations();
         let bug = Computation::new(|| -> u64 { panic!("a bug, as the test wants it") });
         computations.start(ComputationToken::Other(1), bug).expect("none is under way");
-        assert_eq!(next(&mut computations), (ComputationToken::Other(1), Err(Uncomputed::Panicked)));
+        assert_eq!(next(&mut computations), (ComputationToken::Other(1), Err(ComputationError::Panicked)));
         computations
             .start(ComputationToken::Other(2), Computation::new(|| 7_u64))
             .expect("none is under way");
@@ -168,7 +168,7 @@ mod tests {
         let one_more = |computations: &mut Computations| {
             computations.start(ComputationToken::Other(9999), Computation::new(|| 0_u64))
         };
-        assert_eq!(one_more(&mut computations), Err(Uncomputed::Busy));
+        assert_eq!(one_more(&mut computations), Err(ComputationError::Busy));
         assert_eq!(next(&mut computations).1, Ok(0));
         assert_eq!(one_more(&mut computations), Ok(()));
     }

@@ -12,7 +12,7 @@ use super::connections::Party;
 use super::dials::{Late, Target};
 use super::engine::Engine;
 use super::operations::Operation;
-use super::sockets::ready_for_small_frames;
+use super::sockets::tune_for_low_latency;
 use crate::effect::DialToken;
 use crate::event::{DialError, Event};
 use crate::host::Host;
@@ -110,7 +110,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
 
 fn socket_for(address: SocketAddr) -> io::Result<OwnedFd> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-    ready_for_small_frames(&socket)?;
+    tune_for_low_latency(&socket)?;
     Ok(socket.into())
 }
 

@@ -20,7 +20,7 @@ const PROBE_NAME: &str = ".direct-io-probe";
 pub fn probe_direct_io(directory: &Path) -> io::Result<bool> {
     let path = directory.join(PROBE_NAME);
     let outcome = fs::write(&path, b"").and_then(|()| write_block(&path));
-    let is_direct = !is_cached_all_the_same(&path);
+    let is_direct = !falls_back_to_page_cache(&path);
     let removed = fs::remove_file(&path);
     match outcome {
         Ok(()) => removed.map(|()| is_direct),
@@ -41,7 +41,7 @@ fn write_block(path: &Path) -> io::Result<()> {
 
 /// Returns whether the filesystem accepts `O_DIRECT` but still uses the page cache. ext4 does so with data journaling, and reports it since
 /// Linux 6.1. btrfs does so for checksummed data, which is all data that is not written in place.
-fn is_cached_all_the_same(path: &Path) -> bool {
+fn falls_back_to_page_cache(path: &Path) -> bool {
     const BTRFS: i64 = 0x9123_683e;
     let Ok(file) = File::open(path) else { return false };
     let is_reported = statx(&file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN).is_ok_and(|found| {

@@ -29,7 +29,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
             }
             if send_deadline.is_some_and(|time: Mono| time <= clock::monotonic()) {
                 send_deadline = None;
-                self.cut_sends();
+                self.abort_sends();
             }
         }
         // Submit queued wake-ups even if no operation was in flight.
@@ -41,7 +41,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         let waits = |operation: &Operation| match operation {
             Operation::Accept { .. }
             | Operation::Connect { .. }
-            | Operation::ReceiveLent { .. }
+            | Operation::ReceiveProvided { .. }
             | Operation::ReceiveInto { .. }
             | Operation::Hear { .. } => true,
             Operation::Send { .. } | Operation::File { .. } => false,
@@ -67,7 +67,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         }
     }
 
-    fn cut_sends(&mut self) {
+    fn abort_sends(&mut self) {
         let mut sending = Vec::new();
         for (_, operation) in self.engine.operations() {
             if let Operation::Send { connection, .. } = operation {

@@ -41,7 +41,7 @@ pub(super) trait Engine: Sized {
     /// Wakes `shard` through its [`wake_descriptor`](Self::wake_descriptor), no later than the next submission.
     fn wake(&mut self, shard: ShardId, descriptor: RawFd);
 
-    /// Returns the bytes of a [`ReceiveLent`](Operation::ReceiveLent) from the buffer named in its completion.
+    /// Returns the bytes of a [`ReceiveProvided`](Operation::ReceiveProvided) from the buffer named in its completion.
     fn lent(&self, buffer: u16, length: usize) -> &[u8];
 
     /// Releases a buffer obtained through [`lent`](Self::lent).
@@ -160,7 +160,7 @@ mod tests {
         let receive = |engine: &mut _, poll_first| {
             let socket = pairs[0].0.as_raw_fd();
             let connection = connection(socket.cast_unsigned());
-            Engine::start(engine, Operation::ReceiveLent { connection, socket, poll_first })
+            Engine::start(engine, Operation::ReceiveProvided { connection, socket, poll_first })
         };
         let mut peer = &pairs[0].1;
         peer.write_all(b"something is there already").expect("open");

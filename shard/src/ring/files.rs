@@ -123,13 +123,13 @@ pub(crate) const fn file_error(errno: i32) -> FileError {
 
 /// Returns whether a short read must be continued. A device never stops within a block, so a whole number of blocks may be a read that the
 /// kernel cut short, and any other count means end of file.
-pub(crate) const fn read_goes_on(filled: usize, length: usize, last: usize) -> bool {
+pub(crate) const fn should_continue_read(filled: usize, length: usize, last: usize) -> bool {
     last > 0 && filled < length && filled.is_multiple_of(BLOCK_BYTES)
 }
 
 /// The outcome of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum WriteEnd {
+pub(super) enum WriteProgress {
     /// All bytes were written.
     Whole,
     /// The blocks before this byte offset were written. The rest is retried, which reveals the cause of the short write.
@@ -139,14 +139,14 @@ pub(super) enum WriteEnd {
 }
 
 /// Classifies a write of `written` out of `length` bytes. When space runs out, write(2) writes what fits and returns no error.
-pub(super) const fn write_end(length: usize, written: usize) -> WriteEnd {
+pub(super) const fn write_progress(length: usize, written: usize) -> WriteProgress {
     let behind = written - written % BLOCK_BYTES;
     if written == length {
-        WriteEnd::Whole
+        WriteProgress::Whole
     } else if behind > 0 {
-        WriteEnd::GoesOn { behind }
+        WriteProgress::GoesOn { behind }
     } else {
-        WriteEnd::NoRoom
+        WriteProgress::NoRoom
     }
 }
 
@@ -204,18 +204,18 @@ mod tests {
 
     #[test]
     fn a_write_cut_short_goes_on_at_a_block_until_there_is_no_room_for_one() {
-        assert_eq!(write_end(8192, 8192), WriteEnd::Whole);
-        assert_eq!(write_end(8192, 4096), WriteEnd::GoesOn { behind: 4096 });
-        assert_eq!(write_end(8192, 5000), WriteEnd::GoesOn { behind: 4096 });
-        assert_eq!(write_end(8192, 4095), WriteEnd::NoRoom);
-        assert_eq!(write_end(8192, 0), WriteEnd::NoRoom);
+        assert_eq!(write_progress(8192, 8192), WriteProgress::Whole);
+        assert_eq!(write_progress(8192, 4096), WriteProgress::GoesOn { behind: 4096 });
+        assert_eq!(write_progress(8192, 5000), WriteProgress::GoesOn { behind: 4096 });
+        assert_eq!(write_progress(8192, 4095), WriteProgress::NoRoom);
+        assert_eq!(write_progress(8192, 0), WriteProgress::NoRoom);
     }
 
     #[test]
     fn only_whole_blocks_before_the_end_are_read_on() {
-        assert!(read_goes_on(4096, 8192, 4096));
-        assert!(!read_goes_on(4096, 8192, 0), "the end of the file at a block");
-        assert!(!read_goes_on(5000, 8192, 5000), "the end of the file within a block");
-        assert!(!read_goes_on(8192, 8192, 8192), "all of it");
+        assert!(should_continue_read(4096, 8192, 4096));
+        assert!(!should_continue_read(4096, 8192, 0), "the end of the file at a block");
+        assert!(!should_continue_read(5000, 8192, 5000), "the end of the file within a block");
+        assert!(!should_continue_read(8192, 8192, 8192), "all of it");
     }
 }

@@ -46,12 +46,12 @@ pub use direct_io::probe_direct_io;
 pub use doorbell::Doorbell;
 pub use driver::Driver;
 pub use error::{RingError, RunError};
-pub(crate) use files::{file_error, opening_error, read_goes_on};
+pub(crate) use files::{file_error, opening_error, should_continue_read};
 pub use pin::allowed_cores;
 pub use rendezvous::Rendezvous;
 use rustix::thread::CpuSet;
 pub use sockets::{BoundSocket, Sockets};
-pub(crate) use uring::check_beside;
+pub(crate) use uring::check_background_executor;
 pub use uring::check_io_uring;
 
 use self::carrier::Carrier;
@@ -210,7 +210,7 @@ fn run_on<H: Host, E>(
 
     let mut host = make_host().map_err(RunError::Host)?;
     host.begin(clock::now());
-    attendance.host_made()?;
+    attendance.wait_for_all_hosts()?;
     let listeners = Listeners::listen(sockets)?;
     listening();
     let mut carrier = Carrier::carry(host, config, engine, listeners, mailbox, doorbell, wakes);

@@ -20,7 +20,7 @@ pub(super) enum Operation {
     /// Connect a socket. The address is boxed because the kernel reads it later.
     Connect { dial: DialToken, socket: OwnedFd, address: Box<SockAddr> },
     /// Receive into a buffer provided by the engine.
-    ReceiveLent { connection: ConnectionId, socket: RawFd, poll_first: bool },
+    ReceiveProvided { connection: ConnectionId, socket: RawFd, poll_first: bool },
     /// Receive into the spare capacity of `buffer`.
     ReceiveInto { connection: ConnectionId, socket: RawFd, poll_first: bool, buffer: BytesMut },
     /// Send.

@@ -85,7 +85,7 @@ impl Attendance {
     }
 
     /// Waits until all shards have created their hosts.
-    pub(super) fn host_made(&mut self) -> Result<(), RingError> {
+    pub(super) fn wait_for_all_hosts(&mut self) -> Result<(), RingError> {
         self.rendezvous.lock().hosts += 1;
         let state = self.rendezvous.wait(|state| state.hosts == state.wakes.len())?;
         drop(state);
@@ -123,7 +123,7 @@ mod tests {
                 let mut attendance = Attendance::at(Arc::clone(&rendezvous));
                 thread::spawn(move || {
                     let wakes = attendance.exchange_wakes(shard, Driver::Uring, any_descriptor())?;
-                    attendance.host_made()?;
+                    attendance.wait_for_all_hosts()?;
                     Ok::<_, RingError>(wakes.len())
                 })
             })

@@ -23,9 +23,9 @@ const UNSENT_BYTES_MAX: i32 = 512 * 1024;
 
 /// TCP keepalive: a connection that is idle for this long is probed, and again after each interval. It is closed if all probes are missed.
 /// This detects machines that lost power or network.
-const SILENT_BEFORE: Duration = Duration::from_secs(60);
-const SILENT_PAUSE: Duration = Duration::from_secs(10);
-const SILENT_RETRIES: u32 = 6;
+const TCP_KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
+const TCP_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
+const TCP_KEEPALIVE_PROBES: u32 = 6;
 
 /// How often binding a port that is in use is retried, and the pause between attempts.
 const IN_USE_RETRIES: u32 = 60;
@@ -93,9 +93,10 @@ impl BoundSocket {
             socket.set_only_v6(!address.ip().is_unspecified())?;
         }
         // Accepted connections inherit all of this from their listener.
-        let keepalive = TcpKeepalive::new().with_time(SILENT_BEFORE).with_interval(SILENT_PAUSE);
-        socket.set_tcp_keepalive(&keepalive.with_retries(SILENT_RETRIES))?;
-        ready_for_small_frames(&socket)?;
+        let keepalive =
+            TcpKeepalive::new().with_time(TCP_KEEPALIVE_IDLE).with_interval(TCP_KEEPALIVE_INTERVAL);
+        socket.set_tcp_keepalive(&keepalive.with_retries(TCP_KEEPALIVE_PROBES))?;
+        tune_for_low_latency(&socket)?;
         socket.bind(&address.into())?;
         let address = socket.local_addr()?.as_socket().ok_or(io::ErrorKind::AddrNotAvailable)?;
         Ok(Self { socket, address })
@@ -103,15 +104,15 @@ impl BoundSocket {
 }
 
 /// Tunes the socket for low latency: frames are sent immediately, and few bytes queue ahead of them.
-pub(super) fn ready_for_small_frames(socket: &Socket) -> io::Result<()> {
+pub(super) fn tune_for_low_latency(socket: &Socket) -> io::Result<()> {
     socket.set_tcp_nodelay(true)?;
-    bound_unsent(socket)
+    limit_unsent_bytes(socket)
 }
 
 /// Limits the kernel's unsent bytes for a connection to what keeps the peer busy. Otherwise the kernel buffers megabytes of unaccounted
 /// responses for a client that is not reading, and further responses are read from disk for it.
 #[expect(unsafe_code, reason = "an option that no safe wrapper knows")]
-fn bound_unsent(socket: &Socket) -> io::Result<()> {
+fn limit_unsent_bytes(socket: &Socket) -> io::Result<()> {
     let value: libc::c_int = UNSENT_BYTES_MAX;
     let (option, length) = ((&raw const value).cast(), size_of_val(&value) as libc::socklen_t);
     // SAFETY: the descriptor is open, and `option` points to `length` bytes that outlive the call.
@@ -291,9 +292,9 @@ mod tests {
         let client = TcpStream::connect(address).expect("listens");
         let (accepted, _) = listeners.all[0].socket.accept().expect("connected");
         assert!(accepted.keepalive().expect("readable"));
-        assert_eq!(accepted.tcp_keepalive_time().expect("readable"), SILENT_BEFORE);
-        assert_eq!(accepted.tcp_keepalive_interval().expect("readable"), SILENT_PAUSE);
-        assert_eq!(accepted.tcp_keepalive_retries().expect("readable"), SILENT_RETRIES);
+        assert_eq!(accepted.tcp_keepalive_time().expect("readable"), TCP_KEEPALIVE_IDLE);
+        assert_eq!(accepted.tcp_keepalive_interval().expect("readable"), TCP_KEEPALIVE_INTERVAL);
+        assert_eq!(accepted.tcp_keepalive_retries().expect("readable"), TCP_KEEPALIVE_PROBES);
         drop(client);
     }
 

@@ -10,7 +10,7 @@ use super::connections::{Phase, Receive};
 use super::engine::Engine;
 use super::operations::Operation;
 use super::outgoing::Outgoing;
-use crate::compaction::{Compacted, CompactionNews, CompactionRequest, Obstacle};
+use crate::compaction::{Compacted, CompactionEvent, CompactionRequest, Obstacle};
 use crate::effect::{Effect, Effects};
 use crate::event::{ConnectionId, Event};
 use crate::host::Host;
@@ -82,7 +82,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         let socket = connection.as_raw_fd();
         let poll_first = connection.receive_emptied;
         let operation = match into {
-            None => Operation::ReceiveLent { connection: id, socket, poll_first },
+            None => Operation::ReceiveProvided { connection: id, socket, poll_first },
             Some(buffer) => {
                 assert!(buffer.capacity() > buffer.len(), "a receive on {id:?} into a full buffer");
                 Operation::ReceiveInto { connection: id, socket, poll_first, buffer }
@@ -143,7 +143,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         match &mut self.background {
             Some(background) => background.compact(request),
             None => {
-                let news = CompactionNews::Ended(Err(Obstacle::Unavailable));
+                let news = CompactionEvent::Ended(Err(Obstacle::Unavailable));
                 let compacted = Compacted { partition: request.partition, news };
                 self.host.handle(self.now, Event::Compacted { compacted }, &mut self.effects);
             }
@@ -155,7 +155,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         for id in self.connections.take_starved() {
             let connection = self.connections.get(id);
             let socket = connection.as_raw_fd();
-            let again = Operation::ReceiveLent { connection: id, socket, poll_first: false };
+            let again = Operation::ReceiveProvided { connection: id, socket, poll_first: false };
             connection.receive = Receive::UnderWay(self.engine.start(again));
         }
     }

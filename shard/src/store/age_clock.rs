@@ -10,7 +10,7 @@ use crate::time::{Mono, Now};
 /// A clock jump larger than this is not trusted immediately.
 const JUMP_MIN: Duration = Duration::from_secs(60 * 60);
 /// How long a jump is distrusted, which gives time services and operators a chance to correct it.
-const DOUBTED_FOR: Duration = Duration::from_secs(60 * 60);
+const DISTRUST_PERIOD: Duration = Duration::from_secs(60 * 60);
 
 /// Tracks whether the wall clock can be trusted.
 #[derive(Debug, Default)]
@@ -20,7 +20,7 @@ pub(super) struct AgeClock {
     /// The wall-clock time at which the broker last wrote before this run.
     last_seen: Option<TimestampMs>,
     /// Since when the wall clock has disagreed with the elapsed monotonic time.
-    doubted_since: Option<Mono>,
+    distrusted_since: Option<Mono>,
 }
 
 impl AgeClock {
@@ -38,13 +38,13 @@ impl AgeClock {
         let expected = TimestampMs(believed.wall.get().saturating_add(passed_ms));
         let jump_ms = expected.get().abs_diff(now.wall.get());
         if u128::from(jump_ms) > JUMP_MIN.as_millis() {
-            let since = *self.doubted_since.get_or_insert(now.mono);
-            if now.mono.since(since) < DOUBTED_FOR {
+            let since = *self.distrusted_since.get_or_insert(now.mono);
+            if now.mono.since(since) < DISTRUST_PERIOD {
                 return expected.min(now.wall);
             }
         }
         self.believed = Some(now);
-        self.doubted_since = None;
+        self.distrusted_since = None;
         now.wall
     }
 }

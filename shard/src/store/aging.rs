@@ -110,7 +110,7 @@ impl Resident {
 
 impl Store {
     /// Closes segments that are old enough, and schedules a flush of records that should be in a segment.
-    pub(super) fn look_for_aged(&mut self, clock: Clock) {
+    pub(super) fn check_aged_partitions(&mut self, clock: Clock) {
         let aborted_kept = self.aborted_kept();
         let is_free = |here: &&Resident| {
             !here.partition.is_damaged() && !self.settling.works_on(here.partition.id(), None)

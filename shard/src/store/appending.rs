@@ -6,7 +6,7 @@ use ringmain_wire::batch::{BatchHeader, Marker};
 use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 
 use crate::partition::Admission;
-use crate::partition::producers::Newcomers;
+use crate::partition::producers::NewProducerPolicy;
 use crate::partition::transactions::MarkerCheck;
 
 use super::pending::PendingKind;
@@ -23,13 +23,13 @@ impl Store {
         append_time: Option<TimestampMs>,
         ticket: Option<Ticket>,
     ) -> ProduceOutcome {
-        let terms = Terms { until: Until::Committed, newcomers: Newcomers::AtZero, enrolled: None };
-        self.produce_on(terms, id, (header, batch), append_time, ticket)
+        let terms = Terms { until: Until::Committed, newcomers: NewProducerPolicy::AtZero, enrolled: None };
+        self.produce_with_terms(terms, id, (header, batch), append_time, ticket)
     }
 
     /// Like `produce`, with explicit terms. A duplicate is reported as such regardless of capacity. A sequence gap is reported only after
     /// the capacity checks, because clients treat a gap as lost records and their recovery may store other records twice.
-    pub fn produce_on(
+    pub fn produce_with_terms(
         &mut self,
         Terms { until, newcomers, enrolled }: Terms,
         id: PartitionId,
@@ -45,7 +45,7 @@ impl Store {
         let Some(&slot) = self.slots.get(&id) else {
             return ProduceOutcome::Refused(Reason::UnknownTopicOrPartition);
         };
-        let is_held_up = self.is_log_held_up();
+        let is_held_up = self.is_log_stalled();
         let partition = &resident(&mut self.residents, slot).partition;
         let mut admission = partition.admit(header, newcomers);
         if matches!(admission, Admission::Append { .. })
@@ -57,7 +57,12 @@ impl Store {
         match admission {
             Admission::Duplicate(batch) if !is_held_up || batch.next_offset <= partition.high_watermark() => {
                 self.counters.duplicates += 1;
-                return self.answer_duplicate(slot, batch.base_offset, batch.next_offset, (until, ticket));
+                return self.handle_duplicate_batch(
+                    slot,
+                    batch.base_offset,
+                    batch.next_offset,
+                    (until, ticket),
+                );
             }
             Admission::Refused(code) if !is_gap(code) => return ProduceOutcome::Refused(code),
             // The batch would queue behind the stalled writes for an unknown time.
@@ -124,7 +129,7 @@ impl Store {
                 self.pending.push(sequence, slot, kind);
                 self.counters.batches += 1;
                 self.counters.batch_bytes += batch.len() as u64;
-                self.look_for_crowd();
+                self.update_crowded_since();
                 ProduceOutcome::Waiting
             }
             Err(refused) => ProduceOutcome::Refused(code_of(refused)),
@@ -167,7 +172,7 @@ impl Store {
         }
     }
 
-    fn answer_duplicate(
+    fn handle_duplicate_batch(
         &mut self,
         slot: Slot,
         base_offset: Offset,

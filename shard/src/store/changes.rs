@@ -19,7 +19,7 @@ impl Store {
         let Some(slot) = self.slots.remove(&id) else { return };
         let tickets = self.pending.cut(slot, None);
         self.fail(tickets, Reason::UnknownTopicOrPartition);
-        let uncommitted = self.give_up_uncommitted(slot);
+        let uncommitted = self.abandon_uncommitted(slot);
         self.fail(uncommitted, Reason::UnknownTopicOrPartition);
         let gone = self.residents[slot.0].take().expect("a slot that is named is taken");
         self.tail_bytes -= gone.partition.tail().charged_bytes();

@@ -15,7 +15,7 @@ use super::aging::Clock;
 use super::removal::Void;
 use super::{PartitionLimits, Resident, Store};
 use crate::compaction::{
-    Compacted, CompactionGroup, CompactionNews, CompactionRequest, Obstacle, Replacement,
+    Compacted, CompactionEvent, CompactionGroup, CompactionRequest, Obstacle, Replacement,
 };
 use crate::effect::{Effect, Effects};
 use crate::partition::Partition;
@@ -127,7 +127,7 @@ impl Store {
             self.compaction.is_wanted =
                 self.sparse.has_found() || self.residents.iter().flatten().any(Resident::may_be_compacted);
             if self.is_ready() {
-                self.look_for_aged(clock);
+                self.check_aged_partitions(clock);
                 if self.sparse.has_found()
                     && self.residents.iter().flatten().all(|here| self.copyable(here).is_none())
                 {
@@ -176,13 +176,13 @@ impl Store {
     pub fn handle_compacted<M>(&mut self, now: Now, compacted: Compacted, effects: &mut Effects<M>) {
         let Compacted { partition: id, news } = compacted;
         match news {
-            CompactionNews::Written(replacement) => {
-                let takes_too_much = self.takes_too_much();
+            CompactionEvent::Written(replacement) => {
+                let drops_needed_records = self.drops_needed_records();
                 // The remaining log space is reserved for the entries that free log files; without them the shard would stall.
                 let lacks_log = self.lacks_log(true, self.commit.gathered_bytes());
                 let under_way = self.compaction.under_way.as_mut().expect("a compaction is under way");
                 let group = under_way.groups.remove(0);
-                let is_void = under_way.is_cancelled || takes_too_much || lacks_log;
+                let is_void = under_way.is_cancelled || drops_needed_records || lacks_log;
                 if is_void || !self.replace(id, *replacement, effects) {
                     self.remove_begun(id, vec![group.target]);
                     // The remaining groups depend on the one that could not be replaced.
@@ -193,11 +193,11 @@ impl Store {
                     }
                 }
             }
-            CompactionNews::Ended(result) => {
+            CompactionEvent::Ended(result) => {
                 let is_void = self.is_compaction_void();
                 let under_way = self.compaction.under_way.take().expect("a compaction ends once");
                 self.remove_begun(id, under_way.groups.iter().map(|group| group.target).collect());
-                self.judge_compaction(now.mono, id, is_void || under_way.is_cancelled, result);
+                self.handle_compaction_result(now.mono, id, is_void || under_way.is_cancelled, result);
             }
         }
     }
@@ -209,7 +209,13 @@ impl Store {
         }
     }
 
-    fn judge_compaction(&mut self, now: Mono, id: PartitionId, is_void: bool, result: Result<(), Obstacle>) {
+    fn handle_compaction_result(
+        &mut self,
+        now: Mono,
+        id: PartitionId,
+        is_void: bool,
+        result: Result<(), Obstacle>,
+    ) {
         let (path, problem) = match result {
             Ok(()) => {
                 self.counters.compactions += 1;
@@ -281,14 +287,14 @@ impl Store {
             let mut sources = under_way.groups.iter().flat_map(|group| &group.sources);
             self.closing
                 || truncations != Some(under_way.truncations)
-                || self.takes_too_much()
+                || self.drops_needed_records()
                 || sources.any(|source| self.removal.concerns_segment(id, source.name()))
         })
     }
 
     /// Returns whether the running compaction drops records that must now be kept. That is so if the topic is no longer compacted, or if a
     /// replica was reset, which may receive a deleted record and then needs its tombstone too.
-    fn takes_too_much(&self) -> bool {
+    fn drops_needed_records(&self) -> bool {
         let Some(under_way) = self.compaction.under_way.as_ref().filter(|under_way| !under_way.only_aborted)
         else {
             return false;
@@ -335,11 +341,11 @@ impl Store {
         let extents = old_enough(partition, &here.limits, clock.now);
         let parts = dirty_parts(extents, compacted_upto);
         let is_late = parts > 0 && here.is_late(extents, clock);
-        let is_possible = (is_late || parts > limits.dirty_parts) && self.can_write_anew(partition, extents);
+        let is_possible = (is_late || parts > limits.dirty_parts) && self.can_rewrite(partition, extents);
         is_possible.then_some((extents, (is_late, parts)))
     }
 
-    fn can_write_anew(&self, partition: &Partition, extents: &[SegmentExtent]) -> bool {
+    fn can_rewrite(&self, partition: &Partition, extents: &[SegmentExtent]) -> bool {
         let is_free = |extent: &SegmentExtent| {
             let names = [extent.name(), next_name(extent)];
             !names.into_iter().any(|name| self.removal.concerns_segment(partition.id(), name))
@@ -353,7 +359,7 @@ impl Store {
     fn purge_of(&self, id: PartitionId, clock: Clock) -> Option<CompactionRequest> {
         let here = self.residents[self.slots.get(&id)?.0].as_ref()?;
         let extents =
-            here.purgeable(self.aborted_kept()).filter(|it| self.can_write_anew(&here.partition, it))?;
+            here.purgeable(self.aborted_kept()).filter(|it| self.can_rewrite(&here.partition, it))?;
         let alone =
             |extent: &SegmentExtent| CompactionGroup { sources: vec![*extent], target: next_name(extent) };
         let request = self.request_for(here, extents.iter().map(alone).collect(), clock)?;
@@ -363,7 +369,7 @@ impl Store {
 
     /// Returns the partition's segments in linked files that are being emptied.
     fn copyable(&self, here: &Resident) -> Option<Vec<SegmentExtent>> {
-        self.sparse.segments_of(&here.partition).filter(|it| self.can_write_anew(&here.partition, it))
+        self.sparse.segments_of(&here.partition).filter(|it| self.can_rewrite(&here.partition, it))
     }
 
     /// Returns a request that copies segments, unchanged, out of mostly unused linked files into files of their own.

@@ -18,7 +18,7 @@ const FILE: FileId = FileId((1 << 29) + 1);
 
 /// The state of the disk space reserve.
 #[derive(Debug, Default)]
-pub(super) struct KeptRoom {
+pub(super) struct DiskReserve {
     /// Whether the reserve file gets recreated as soon as there is space for it.
     comes_back: bool,
     state: State,
@@ -38,7 +38,7 @@ enum State {
     Looking,
 }
 
-impl KeptRoom {
+impl DiskReserve {
     pub(super) fn is_given_up(&self) -> bool {
         !matches!(self.state, State::Kept)
     }
@@ -67,18 +67,18 @@ impl Store {
     }
 
     /// Returns whether this shard has released the reserve since the last call. If so, the other shards must be
-    /// [notified](Self::note_room_given_up).
-    pub fn poll_room_given_up(&mut self) -> bool {
+    /// [notified](Self::note_reserve_released).
+    pub fn poll_reserve_released(&mut self) -> bool {
         core::mem::take(&mut self.kept_room.is_news)
     }
 
     /// Records that another shard has released the reserve.
-    pub fn note_room_given_up(&mut self, now: Mono) {
+    pub fn note_reserve_released(&mut self, now: Mono) {
         self.kept_room.give_up(now);
     }
 
     /// Releases the reserve because the disk has no space for a write that cannot wait.
-    pub(super) fn give_room_up(&mut self, now: Mono) {
+    pub(super) fn release_disk_reserve(&mut self, now: Mono) {
         let was_given_up = self.kept_room.is_given_up();
         self.kept_room.give_up(now);
         self.kept_room.is_news |= self.kept_room.is_given_up() && !was_given_up;
@@ -86,22 +86,25 @@ impl Store {
     }
 
     /// Returns whether the released space is being saved for deletions, so that nothing else may use it.
-    pub(super) fn spares_room(&self) -> bool {
-        self.kept_room.is_given_up() && self.ready && !self.commit.waits_for_file() && self.has_ready_room(0)
+    pub(super) fn is_conserving_space(&self) -> bool {
+        self.kept_room.is_given_up()
+            && self.ready
+            && !self.commit.waits_for_file()
+            && self.fits_prepared_files(0)
     }
 
     /// Checks whether the reserve file is back, if the check is due.
-    pub(super) fn look_for_kept_room<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
+    pub(super) fn check_disk_reserve<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         if !self.closing && self.kept_room.deadline().is_some_and(|due| due <= now) {
             self.kept_room.state = State::Looking;
             let operation =
                 FileOperation::Open { file: FILE, path: RESERVE.to_owned(), mode: OpenMode::Read };
-            effects.push(Effect::File { token: StoreToken::KeptRoom.encode(), operation });
+            effects.push(Effect::File { token: StoreToken::DiskReserve.encode(), operation });
         }
     }
 
     /// Handles the result of the check for the reserve file.
-    pub(super) fn handle_kept_room<M>(
+    pub(super) fn handle_disk_reserve_check<M>(
         &mut self,
         now: Mono,
         result: Result<FileOutcome, FileError>,

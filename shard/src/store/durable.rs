@@ -15,7 +15,7 @@ use super::{Appended, Completion, Resident, Store, resident};
 
 impl Store {
     /// Starts writing the gathered commit groups early. [`finish_turn`](Self::finish_turn) also does so, but after all its other work.
-    pub fn let_groups_go<M>(&mut self, now: Now, effects: &mut Effects<M>) {
+    pub fn start_groups_early<M>(&mut self, now: Now, effects: &mut Effects<M>) {
         if self.failed || self.abandoned || self.commit.gathered_bytes() == 0 {
             return;
         }
@@ -187,13 +187,14 @@ impl Store {
                     let void_with = truncated.map_or(sequence, |truncated| truncated.max(sequence));
                     self.removal.promise(void_with, Void::Segments(id, names));
                 }
-                let ticket = ticket.and_then(|ticket| self.handle_deleted_here(entry.slot, offset, ticket));
+                let ticket =
+                    ticket.and_then(|ticket| self.handle_deleted_locally(entry.slot, offset, ticket));
                 (ticket, offset, true)
             }
             PendingKind::State { flushed_end, truncations } => {
                 partition.state_logged(place, flushed_end, truncations);
                 let charged = partition.tail().charged_bytes();
-                self.settling.leaving.push(partition.let_go_compacted());
+                self.settling.leaving.push(partition.evict_compacted());
                 self.tail_bytes -= charged - partition.tail().charged_bytes();
                 return;
             }

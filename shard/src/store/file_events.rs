@@ -37,7 +37,7 @@ impl Store {
             }
             (StoreToken::Group(sequence), Err(FileError::Full)) => {
                 self.under_way.put_off(sequence, now.mono);
-                self.give_room_up(now.mono);
+                self.release_disk_reserve(now.mono);
             }
             (StoreToken::Group(sequence), Err(error)) => {
                 self.commit.handle_failed(sequence);
@@ -58,7 +58,9 @@ impl Store {
                             u64::from(self.preparation.is_allocated(file.number));
                         self.ready = true;
                     }
-                    Ok(None) if self.preparation.lacks_first_file(now.mono) => self.give_room_up(now.mono),
+                    Ok(None) if self.preparation.lacks_first_file(now.mono) => {
+                        self.release_disk_reserve(now.mono)
+                    }
                     Ok(None) => self.note_full_disk(),
                     Err(error) => self.stop(&format!("preparing {path} failed: {error}"), effects),
                 }
@@ -78,10 +80,10 @@ impl Store {
                     self.stop(&problem, effects);
                 }
             }
-            (StoreToken::Sparse, result) => self.handle_names_counted(&result),
+            (StoreToken::Sparse, result) => self.handle_link_count(&result),
             (StoreToken::Read(step), result) => self.handle_read_step(step, result, effects),
             (StoreToken::Remove, result) => self.handle_removal_step(now.mono, result, effects),
-            (StoreToken::KeptRoom, result) => self.handle_kept_room(now.mono, result, effects),
+            (StoreToken::DiskReserve, result) => self.handle_disk_reserve_check(now.mono, result, effects),
             (StoreToken::Tidy, Ok(_)) => {}
             (StoreToken::Tidy, Err(error)) => {
                 self.stop(&format!("closing a file failed: {error}"), effects);

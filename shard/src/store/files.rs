@@ -184,7 +184,7 @@ impl Preparation {
 
     /// Continues zero-filling until `wanted_bytes` are written, or the whole file if records are refused until it is ready. No write
     /// exceeds `piece_bytes`.
-    fn go_on_until<M>(&mut self, wanted_bytes: u64, piece_bytes: usize, effects: &mut Effects<M>) {
+    fn zero_fill_until<M>(&mut self, wanted_bytes: u64, piece_bytes: usize, effects: &mut Effects<M>) {
         if let Step::Pausing(target, written) = &self.step
             && (*written < wanted_bytes || self.is_held_up())
         {
@@ -235,7 +235,7 @@ impl Preparation {
     ) -> Result<Option<PrepareFile>, FileError> {
         match result {
             Err(error) if error.is_shortage() => self.give_up(now, error, effects),
-            Err(error) if error.is_missing() && self.is_opening_spare() => self.do_without_spare(effects),
+            Err(error) if error.is_missing() && self.is_opening_spare() => self.skip_missing_spare(effects),
             Err(error) => match &self.step {
                 Step::Allocating(target, written) if error.is_unsupported() => {
                     (self.step, self.can_allocate) = (Step::Pausing(target.clone(), *written), false);
@@ -282,7 +282,7 @@ impl Preparation {
                 return Some(target.file);
             }
             Step::Discarding(Target { file, path, .. }) => {
-                let less = self.less_of(file);
+                let less = self.halved_first_file(file);
                 // Retry a smaller file immediately, before something else takes the space just freed.
                 let due = if less.is_some() { now } else { now + RETRY_AFTER };
                 let target = Target { file: less.unwrap_or(file), path, spare: None };
@@ -303,7 +303,7 @@ impl Preparation {
     }
 
     /// Handles a spare that was removed externally. It held nothing needed, so another file is used.
-    fn do_without_spare<M>(&mut self, effects: &mut Effects<M>) {
+    fn skip_missing_spare<M>(&mut self, effects: &mut Effects<M>) {
         if let Step::Opening(Target { file, path, .. }) = core::mem::replace(&mut self.step, Step::Idle) {
             self.open(file, path, effects);
         }
@@ -333,7 +333,7 @@ impl Preparation {
 
     /// Halves the first file if it does not fit on the disk. After a restart on a full disk, little more is free than what the previous log
     /// left unused, and without a log nothing could be deleted.
-    fn less_of(&mut self, file: PrepareFile) -> Option<PrepareFile> {
+    fn halved_first_file(&mut self, file: PrepareFile) -> Option<PrepareFile> {
         let bytes = file.bytes / 2;
         let is_enough = bytes >= FIRST_FILE_BYTES_MIN && is_whole_blocks(bytes);
         if !self.is_disk_full() || file.number > 0 || !is_enough {
@@ -381,7 +381,7 @@ impl Store {
     /// Drives the preparation of the log files that the log needs.
     pub(super) fn prepare<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         self.preparation.handle_time(now, effects);
-        self.commit.let_exceed(self.settling.may_exceed_log());
+        self.commit.allow_exceeding_limit(self.settling.may_exceed_log());
         self.commit.set_extra_bytes(self.settling.stranded.log_bytes);
         if !self.awaits_spare()
             && let Some(file) = self.commit.poll_prepare()
@@ -404,7 +404,7 @@ impl Store {
             && self.sharing.file_in_use().is_some_and(|file| self.preparation.is_allocated(file))
         {
             // Small batches would be slow until the preallocated file is full, so switch to a zero-filled one.
-            self.preparation.go_on_until(u64::MAX, usize::MAX, effects);
+            self.preparation.zero_fill_until(u64::MAX, usize::MAX, effects);
             let has_room = !self.lacks_log(false, self.commit.gathered_bytes() + file_bytes as usize);
             if has_room && !self.is_disk_full() && self.commit.leave_file() {
                 self.sharing.note_left_early();
@@ -412,8 +412,8 @@ impl Store {
         } else {
             // The file in use is three quarters full by then.
             let is_late = wanted_bytes >= file_bytes / 2 * 3 || self.preparation.is_held_up();
-            if let Some(piece_bytes) = self.piece_beside_log(is_late) {
-                self.preparation.go_on_until(wanted_bytes, piece_bytes, effects);
+            if let Some(piece_bytes) = self.background_write_limit(is_late) {
+                self.preparation.zero_fill_until(wanted_bytes, piece_bytes, effects);
             }
         }
     }
@@ -432,9 +432,9 @@ mod tests {
         operation(effects)
     }
 
-    fn go_on_until(preparation: &mut Preparation, wanted_bytes: u64) -> Option<FileOperation> {
+    fn zero_fill_until(preparation: &mut Preparation, wanted_bytes: u64) -> Option<FileOperation> {
         let mut effects: Effects<()> = Vec::new();
-        preparation.go_on_until(wanted_bytes, usize::MAX, &mut effects);
+        preparation.zero_fill_until(wanted_bytes, usize::MAX, &mut effects);
         operation(effects)
     }
 
@@ -455,8 +455,8 @@ mod tests {
         preparation.start(FILE, "logs/1".to_owned(), &mut Effects::<()>::new());
         assert!(is_write_at(end(&mut preparation, Ok(FileOutcome::Done)), 0));
         assert!(end(&mut preparation, Ok(FileOutcome::Done)).is_none());
-        assert!(go_on_until(&mut preparation, 8192).is_none());
-        assert!(is_write_at(go_on_until(&mut preparation, 8193), 8192));
+        assert!(zero_fill_until(&mut preparation, 8192).is_none());
+        assert!(is_write_at(zero_fill_until(&mut preparation, 8193), 8192));
     }
 
     #[test]
@@ -512,7 +512,7 @@ mod tests {
             preparation.handle_time(Mono(0), &mut effects);
         }
         let ready = loop {
-            preparation.go_on_until(u64::MAX, usize::MAX, &mut effects);
+            preparation.zero_fill_until(u64::MAX, usize::MAX, &mut effects);
             let stepped = preparation.handle_step(Mono(0), Ok(FileOutcome::Done), &mut effects);
             if let Some(file) = stepped.unwrap() {
                 break file;
@@ -534,6 +534,6 @@ mod tests {
         assert!(matches!(operation(effects), Some(FileOperation::Open { .. })));
         end(&mut preparation, Ok(FileOutcome::Done));
         assert!(end(&mut preparation, Ok(FileOutcome::Done)).is_none());
-        assert!(is_write_at(go_on_until(&mut preparation, 0), 8192));
+        assert!(is_write_at(zero_fill_until(&mut preparation, 0), 8192));
     }
 }

@@ -22,12 +22,12 @@ impl Store {
     ) -> Result<bool, Reason> {
         let slot = *self.slots.get(&id).ok_or(Reason::UnknownTopicOrPartition)?;
         let is_lasting = resident(&mut self.residents, slot).uncommitted.has_deleted(offset);
-        Ok(!is_lasting && self.handle_deleted_here(slot, offset, ticket).is_none())
+        Ok(!is_lasting && self.handle_deleted_locally(slot, offset, ticket).is_none())
     }
 
     /// Handles that the records below `offset` are deleted on this node's disk. The request keeps waiting if another replica could become
     /// the leader. Returns its ticket if it can complete now.
-    pub(super) fn handle_deleted_here(
+    pub(super) fn handle_deleted_locally(
         &mut self,
         slot: Slot,
         offset: Offset,
@@ -54,7 +54,7 @@ impl Store {
     }
 
     /// Completes waiting deletions now that a majority has everything below `committed` and the start of this leader's epoch.
-    pub(super) fn tell_deleted(&mut self, slot: Slot, committed: Offset) {
+    pub(super) fn complete_deletions(&mut self, slot: Slot, committed: Offset) {
         let here = resident(&mut self.residents, slot);
         let committed = Position { epoch: here.partition.leader_epoch(), offset: committed };
         let log_start = here.partition.log_start();
@@ -82,7 +82,7 @@ impl Store {
     }
 
     /// Fails the partition's waiting deletions with a timeout. The records stay deleted on this node.
-    pub fn give_up_deletions(&mut self, id: PartitionId) {
+    pub fn time_out_deletions(&mut self, id: PartitionId) {
         if let Some(&slot) = self.slots.get(&id) {
             let tickets = resident(&mut self.residents, slot).uncommitted.take_deletions();
             self.fail(tickets, Reason::TimedOut);

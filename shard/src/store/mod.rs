@@ -58,7 +58,7 @@ pub use counters::StoreCounters;
 pub use limits::{CompactionLimits, PartitionLimits};
 pub use memory::MemoryOwner;
 pub use outcome::{Appended, Completion, Marked, ProduceOutcome, StorageFault, Terms, Until};
-pub use reads::{Found, Read, ReadCompletion, TimeWanted};
+pub use reads::{Found, Read, ReadCompletion, TimestampQuery};
 pub use removal::RESERVE;
 pub use retention::HeldBack;
 pub use sharing::SharingConfig;
@@ -67,7 +67,7 @@ pub use upkeep::UpkeepConfig;
 
 use aging::Arrivals;
 use compaction::Compactions;
-use disk_reserve::KeptRoom;
+use disk_reserve::DiskReserve;
 use files::Preparation;
 use paced::Pauses;
 use pending::Pending;
@@ -181,7 +181,7 @@ pub struct Store {
     sharing: Sharing,
     sparse: Sparse,
     removal: Removal,
-    kept_room: KeptRoom,
+    kept_room: DiskReserve,
     retention: Retention,
     reading: Reading,
     upkeep: Upkeep,
@@ -237,7 +237,7 @@ impl Store {
             sharing: Sharing::new(config.settle.sharing.clone()),
             sparse: Sparse::new(config.settle.sharing.clone(), has_shared),
             removal: Removal::default(),
-            kept_room: KeptRoom::default(),
+            kept_room: DiskReserve::default(),
             retention: Retention::new(config.upkeep.retention_every),
             reading: Reading::new(ReadingConfig::default()),
             upkeep: Upkeep::new(config.upkeep.clone()),
@@ -356,14 +356,14 @@ impl Store {
         if self.abandoned {
             return mark;
         }
-        let preparation = self.preparation.deadline().filter(|_| !self.spares_room());
+        let preparation = self.preparation.deadline().filter(|_| !self.is_conserving_space());
         let log = [mark, preparation, self.under_way.deadline(), self.removal.deadline()];
         let background = [self.settling.deadline(), self.retention.deadline(), self.upkeep.deadline()];
         let background = background.into_iter().chain([
             self.compaction.deadline(),
             self.kept_room.deadline(),
             self.sparse.deadline(),
-            self.wants_memory_ahead().then(Mono::default),
+            self.should_prefault().then(Mono::default),
         ]);
         log.into_iter().chain(background.filter(|_| !self.closing)).flatten().min()
     }
@@ -448,15 +448,15 @@ impl Store {
         }
         self.pauses.note(now.mono, self.commit.unwritten_bytes());
         self.under_way.retry(now.mono, effects);
-        self.look_for_kept_room(now.mono, effects);
-        if !self.spares_room() {
+        self.check_disk_reserve(now.mono, effects);
+        if !self.is_conserving_space() {
             self.prepare(now.mono, effects);
         }
-        self.give_spares_up(now.mono);
+        self.discard_unneeded_spares(now.mono);
         self.retain(now);
         self.settle(now, effects);
         self.keep_up(now, effects);
-        self.look_for_sparse(now.mono, effects);
+        self.scan_for_sparse_files(now.mono, effects);
         self.compact(now, effects);
         let is_busy = |id, base| {
             let is_inspected = self.upkeep.works_on(id, base);
@@ -466,9 +466,9 @@ impl Store {
         self.removal.poll(now.mono, is_busy, effects);
         self.start_groups(now, effects);
         self.sync_log(now, effects);
-        self.commit.touch_ahead();
-        if self.wants_memory_ahead() {
-            self.commit.touch_further();
+        self.commit.prefault_next_block();
+        if self.should_prefault() {
+            self.commit.prefault_more();
         }
     }
 

@@ -5,7 +5,7 @@ use ringmain_wire::batch::CoordinatorPosition;
 use ringmain_wire::ids::{Offset, PartitionId};
 
 use super::Ticket;
-use crate::partition::producers::Newcomers;
+use crate::partition::producers::NewProducerPolicy;
 
 /// What a producer waits for in a replicated partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub struct Terms {
     /// What the producer waits for.
     pub until: Until,
     /// How a producer that is unknown to the partition may start.
-    pub newcomers: Newcomers,
+    pub newcomers: NewProducerPolicy,
     /// The position at which the transaction coordinator confirmed that the partition is part of the transaction, if it was queried.
     pub enrolled: Option<CoordinatorPosition>,
 }

@@ -11,7 +11,7 @@ pub(super) const PIECE_BYTES: usize = 128 << 10;
 /// Paced writes wait while the log has more than this many bytes to write.
 const LARGE_BYTES: u64 = 64 << 10;
 /// The measurement interval. Pauses count as long if the log had a large backlog for some of it, but no more than an eighth.
-const JUDGED_EVERY: Duration = Duration::from_millis(250);
+const MEASUREMENT_INTERVAL: Duration = Duration::from_millis(250);
 const LARGE_PARTS: u32 = 8;
 /// After a pause this long, no further large batch is expected.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
@@ -35,11 +35,11 @@ impl Pauses {
         let before = core::mem::replace(&mut self.large_at, (unwritten_bytes > LARGE_BYTES).then_some(now));
         self.large_for += before.map_or(Duration::ZERO, |before| now.since(before));
         let passed = now.since(self.judged);
-        let is_much = self.large_for > passed.max(JUDGED_EVERY) / LARGE_PARTS;
+        let is_much = self.large_for > passed.max(MEASUREMENT_INTERVAL) / LARGE_PARTS;
         if is_much {
             self.long_until = now;
         }
-        if passed >= JUDGED_EVERY {
+        if passed >= MEASUREMENT_INTERVAL {
             if !is_much && !self.large_for.is_zero() {
                 self.long_until = now + PAUSE_MAX;
             }
@@ -52,7 +52,7 @@ impl Pauses {
 impl Store {
     /// Returns the maximum size of one background write, or `None` if it must wait for the log's backlog. Work that `is_late` is neither
     /// delayed nor chunked, because producers would soon wait for it.
-    pub(super) fn piece_beside_log(&self, is_late: bool) -> Option<usize> {
+    pub(super) fn background_write_limit(&self, is_late: bool) -> Option<usize> {
         if !self.pauses.are_long || is_late {
             return Some(usize::MAX);
         }
@@ -60,8 +60,8 @@ impl Store {
     }
 
     /// Returns whether now is a good time to pre-fault memory for the next large batch.
-    pub(super) fn wants_memory_ahead(&self) -> bool {
-        self.pauses.are_long && self.commit.can_touch_further()
+    pub(super) fn should_prefault(&self) -> bool {
+        self.pauses.are_long && self.commit.can_prefault_more()
     }
 }
 

@@ -257,7 +257,7 @@ impl Pending {
     }
 
     /// Takes the tickets of all waiting requests except those of slot `kept`. Their entries still become durable.
-    pub(super) fn take_tickets_but(&mut self, kept: Option<Slot>) -> Vec<Ticket> {
+    pub(super) fn take_tickets_except(&mut self, kept: Option<Slot>) -> Vec<Ticket> {
         let mut tickets = Vec::new();
         for group in &mut self.groups {
             let entries = group.entries.iter_mut().chain(&mut group.duplicates);

@@ -6,9 +6,9 @@ use ringmain_wire::ids::PartitionId;
 use super::{Resident, Slot, Store, Ticket, resident};
 
 /// Batches replicated from other leaders may exceed the memory limit by the limit divided by this.
-const COPIES_OF_MEMORY: usize = 8;
+const FOLLOWER_MEMORY_DIVISOR: usize = 8;
 /// The budget for uncommitted bytes, divided by this, is reserved for partitions that have none yet.
-const KEPT_FOR_FIRST: usize = 4;
+const FIRST_BATCH_RESERVE_DIVISOR: usize = 4;
 
 impl Store {
     /// Returns whether the disk has no space for the next write. Records are refused until it has.
@@ -22,8 +22,8 @@ impl Store {
     }
 
     /// Returns whether the disk has no space for new records, or even for those that the log has accepted.
-    pub fn lacks_disk_room(&self) -> bool {
-        self.is_disk_full() || self.is_log_held_up()
+    pub fn lacks_disk_space(&self) -> bool {
+        self.is_disk_full() || self.is_log_stalled()
     }
 
     /// Returns the bytes that must be written before a new batch.
@@ -39,14 +39,14 @@ impl Store {
     }
 
     /// Returns the most batch bytes that can ever be accepted at once.
-    pub fn room_bytes_max(&self) -> usize {
+    pub fn capacity_bytes_max(&self) -> usize {
         self.config.gathered_bytes_max
     }
 
     /// Returns whether batches of `bytes` fit, or waiting would be pointless, as on a full disk, where they are refused immediately. Speeds
     /// up flushing if it has to free space. A caller that checks this before appending is throttled to the flush rate before memory or the
     /// log fills up, and so does not stall for a whole flush cycle.
-    pub fn has_room_for(&mut self, bytes: usize) -> bool {
+    pub fn has_capacity_for(&mut self, bytes: usize) -> bool {
         if bytes > self.config.gathered_bytes_max {
             // Some of these batches will be refused however long they wait.
             return true;
@@ -91,7 +91,7 @@ impl Store {
     pub(super) fn pressure(&self, is_metadata: bool, bytes: usize) -> Option<Reason> {
         let gathered = self.commit.gathered_bytes() + bytes;
         // The rest of the current file is reserved for deletions and for the entries that free log files.
-        if self.lacks_next_file() && !(is_metadata && self.has_ready_room(gathered)) {
+        if self.lacks_next_file() && !(is_metadata && self.fits_prepared_files(gathered)) {
             return Some(Reason::DiskFull);
         }
         let held = self.limited_tail_bytes() + gathered;
@@ -99,7 +99,8 @@ impl Store {
         // If flushing is blocked by a full disk, that is the real cause.
         let code = if self.settling.is_disk_full() { Reason::DiskFull } else { Reason::OverBudget };
         let is_clogged = || {
-            self.settling.may_exceed_log() || self.settling.is_disk_full() && self.has_ready_room(gathered)
+            self.settling.may_exceed_log()
+                || self.settling.is_disk_full() && self.fits_prepared_files(gathered)
         };
         let log_is_full = self.lacks_log(is_metadata, gathered) && !(is_metadata && is_clogged());
         (log_is_full || memory_is_full && !is_metadata).then_some(code)
@@ -110,10 +111,10 @@ impl Store {
     ///
     /// A leader with more memory may have accepted a batch that never fits here. Since nothing can be replicated past it, it is accepted
     /// whenever memory is not scarce.
-    pub(super) fn pressure_on_copies(&self, is_metadata: bool, bytes: usize) -> Option<Reason> {
+    pub(super) fn follower_pressure(&self, is_metadata: bool, bytes: usize) -> Option<Reason> {
         let code = self.pressure(is_metadata, bytes)?;
         let gathered = self.commit.gathered_bytes() + bytes;
-        let held_max = self.config.tail_bytes_max / COPIES_OF_MEMORY * (COPIES_OF_MEMORY + 1);
+        let held_max = self.config.tail_bytes_max / FOLLOWER_MEMORY_DIVISOR * (FOLLOWER_MEMORY_DIVISOR + 1);
         let memory_is_full = if bytes > self.config.gathered_bytes_max {
             self.is_memory_scarce()
         } else {
@@ -124,13 +125,13 @@ impl Store {
     }
 
     /// Returns whether there is capacity for a batch of `bytes` replicated from another leader.
-    pub fn has_room_for_copy(&self, id: PartitionId, bytes: usize) -> bool {
-        self.pressure_on_copies(id == PartitionId::METADATA, bytes).is_none()
+    pub fn has_capacity_as_follower(&self, id: PartitionId, bytes: usize) -> bool {
+        self.follower_pressure(id == PartitionId::METADATA, bytes).is_none()
     }
 
-    /// Like `has_room_for_copy`, for a batch that is waiting. Speeds up flushing if it has to free space.
+    /// Like `has_capacity_as_follower`, for a batch that is waiting. Speeds up flushing if it has to free space.
     pub fn request_capacity_as_follower(&mut self, id: PartitionId, bytes: usize) -> bool {
-        let has_capacity = self.has_room_for_copy(id, bytes);
+        let has_capacity = self.has_capacity_as_follower(id, bytes);
         if !has_capacity && !self.lacks_next_file() {
             self.hurry_flush_for(id == PartitionId::METADATA, bytes);
         }
@@ -145,7 +146,7 @@ impl Store {
     /// half of it is only for partitions whose replicas have responded since it came into use. Unresponsive replicas of some partitions
     /// thus do not stall the others.
     pub(super) fn may_wait_for_majority(&self, here: &Resident, bytes: usize) -> bool {
-        let (bytes_max, kept_bytes) = self.room_for_uncommitted();
+        let (bytes_max, kept_bytes) = self.uncommitted_budget();
         let is_responsive =
             self.crowded_since.is_some_and(|since| here.uncommitted.has_responded_since(since));
         let first_max = if is_responsive { bytes_max } else { bytes_max - kept_bytes / 2 };
@@ -153,29 +154,29 @@ impl Store {
         let others_bytes = self.uncommitted_bytes - here.uncommitted.bytes();
         let share_bytes = (bytes_max - kept_bytes).saturating_sub(others_bytes) / 2;
         here.partition.id() == PartitionId::METADATA
-            || fits && here.uncommitted.has_room_for(bytes, share_bytes)
+            || fits && here.uncommitted.has_capacity_for(bytes, share_bytes)
     }
 
     /// Returns the budget for uncommitted bytes, and the part of it that is reserved for first batches.
-    fn room_for_uncommitted(&self) -> (usize, usize) {
+    fn uncommitted_budget(&self) -> (usize, usize) {
         let file_bytes = usize::try_from(self.config.commit.file_bytes).unwrap_or(usize::MAX);
         let bytes_max = file_bytes.min(self.config.tail_bytes_max / 2);
-        (bytes_max, bytes_max / KEPT_FOR_FIRST)
+        (bytes_max, bytes_max / FIRST_BATCH_RESERVE_DIVISOR)
     }
 
     /// Updates `crowded_since` after the number of uncommitted bytes has changed.
-    pub(super) fn look_for_crowd(&mut self) {
-        let (bytes_max, kept_bytes) = self.room_for_uncommitted();
+    pub(super) fn update_crowded_since(&mut self) {
+        let (bytes_max, kept_bytes) = self.uncommitted_budget();
         let is_crowded = self.uncommitted_bytes > bytes_max - kept_bytes;
         self.crowded_since = is_crowded.then(|| self.crowded_since.unwrap_or(self.counters.batches));
     }
 
     /// Stops tracking a partition's uncommitted batches, whose outcome this node will not learn. Returns the waiting tickets.
-    pub(super) fn give_up_uncommitted(&mut self, slot: Slot) -> Vec<Ticket> {
+    pub(super) fn abandon_uncommitted(&mut self, slot: Slot) -> Vec<Ticket> {
         let uncommitted = &mut resident(&mut self.residents, slot).uncommitted;
         self.uncommitted_bytes -= uncommitted.bytes();
         let waiting = uncommitted.take_all();
-        self.look_for_crowd();
+        self.update_crowded_since();
         waiting
     }
 
@@ -189,7 +190,7 @@ impl Store {
     }
 
     /// Returns whether `bytes` fit into the prepared files and leave space for the entries that free log files.
-    pub(super) fn has_ready_room(&self, bytes: usize) -> bool {
+    pub(super) fn fits_prepared_files(&self, bytes: usize) -> bool {
         self.commit.ready_bytes() >= bytes as u64 + self.config.commit.first_file_bytes / 2
     }
 }

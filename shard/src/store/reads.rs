@@ -39,7 +39,7 @@ pub struct ReadCompletion {
 
 /// A lookup by timestamp.
 #[derive(Clone, Copy, Debug)]
-pub struct TimeWanted {
+pub struct TimestampQuery {
     /// Finds the first record at or after this timestamp.
     pub timestamp: TimestampMs,
     /// Searches only the segments after the one with this base offset.
@@ -124,7 +124,7 @@ impl Store {
     ///
     /// # Errors
     /// Returns an error if the partition is unknown or the offset is not served from a segment.
-    pub fn read_segment_in_pieces<M>(
+    pub fn read_segment_in_chunks<M>(
         &mut self,
         ticket: Ticket,
         id: PartitionId,
@@ -151,8 +151,9 @@ impl Store {
         let extent = *partition.segments().at(offset).ok_or(Reason::OffsetOutOfRange)?;
         let truncations = partition.truncations();
         let purpose = Purpose::FindBatch { offset };
-        let piece_bytes_max = usize::MAX;
-        let request = ReadRequest { ticket, partition: id, extent, truncations, purpose, piece_bytes_max };
+        let read_chunk_bytes_max = usize::MAX;
+        let request =
+            ReadRequest { ticket, partition: id, extent, truncations, purpose, read_chunk_bytes_max };
         self.start_read(request, effects);
         Ok(())
     }
@@ -166,10 +167,10 @@ impl Store {
         &mut self,
         ticket: Ticket,
         id: PartitionId,
-        wanted: TimeWanted,
+        wanted: TimestampQuery,
         effects: &mut Effects<M>,
     ) -> Result<bool, Reason> {
-        let TimeWanted { timestamp, behind, decompressed_bytes_max } = wanted;
+        let TimestampQuery { timestamp, behind, decompressed_bytes_max } = wanted;
         let partition = self.partition(id).ok_or(Reason::UnknownTopicOrPartition)?;
         let log_start = partition.log_start();
         let in_memory_from = partition.tail().start().unwrap_or(partition.end());
@@ -185,14 +186,15 @@ impl Store {
         };
         let truncations = partition.truncations();
         let purpose = Purpose::FindTime { timestamp, log_start, decompressed_bytes_max };
-        let piece_bytes_max = usize::MAX;
-        let request = ReadRequest { ticket, partition: id, extent, truncations, purpose, piece_bytes_max };
+        let read_chunk_bytes_max = usize::MAX;
+        let request =
+            ReadRequest { ticket, partition: id, extent, truncations, purpose, read_chunk_bytes_max };
         self.start_read(request, effects);
         Ok(true)
     }
 
     /// Returns whether [`poll_read`](Self::poll_read) has a completion to return.
-    pub fn has_read_ended(&self) -> bool {
+    pub fn has_completed_read(&self) -> bool {
         self.reading.has_done()
     }
 
@@ -206,7 +208,7 @@ impl Store {
             // The data read may be obsolete, and the file may have been removed legitimately.
             _ if !is_current => Ok(Found::Moved),
             Err(ReadError::Forgotten) => Ok(Found::Moved),
-            Ok(ReadResult::Batches(bytes)) => self.prove_epochs(id, base, bytes).map(Found::Batches),
+            Ok(ReadResult::Batches(bytes)) => self.verify_leader_epochs(id, base, bytes).map(Found::Batches),
             Ok(ReadResult::Found(found)) => Ok(Found::Time(found)),
             Ok(ReadResult::Batch(base)) => Ok(Found::Batch(base)),
             Err(ReadError::Damaged { path, position, reason }) => {
@@ -226,7 +228,7 @@ impl Store {
     }
 
     /// Returns the leading batches of `bytes` that have the expected leader epoch. No checksum covers that field.
-    fn prove_epochs(&mut self, id: PartitionId, base: Offset, bytes: Bytes) -> Result<Bytes, Reason> {
+    fn verify_leader_epochs(&mut self, id: PartitionId, base: Offset, bytes: Bytes) -> Result<Bytes, Reason> {
         let Some(partition) = self.partition(id) else { return Ok(bytes) };
         let name = partition.segments().based(base).map_or(base.into(), SegmentExtent::name);
         let mut verified_bytes = 0;
@@ -322,7 +324,7 @@ impl Store {
         ticket: Ticket,
         id: PartitionId,
         offset: Offset,
-        (bytes_max, piece_bytes_max): (usize, usize),
+        (bytes_max, read_chunk_bytes_max): (usize, usize),
         effects: &mut Effects<M>,
     ) -> Result<(), Reason> {
         let partition = self.partition(id).ok_or(Reason::UnknownTopicOrPartition)?;
@@ -331,7 +333,7 @@ impl Store {
             Located::Segment(extent) => {
                 let purpose = Purpose::Fetch { offset, bytes_max };
                 let request =
-                    ReadRequest { ticket, partition: id, extent, truncations, purpose, piece_bytes_max };
+                    ReadRequest { ticket, partition: id, extent, truncations, purpose, read_chunk_bytes_max };
                 self.start_read(request, effects);
                 Ok(())
             }

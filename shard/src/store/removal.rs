@@ -141,7 +141,7 @@ impl Removal {
 
     /// Returns whether the removal of the reserve file is queued or in flight.
     pub(super) fn is_releasing(&self) -> bool {
-        self.is_releasing_now() || self.next().is_some_and(gives_room_up)
+        self.is_releasing_now() || self.next().is_some_and(releases_reserve)
     }
 
     fn next(&self) -> Option<&FileOperation> {
@@ -150,7 +150,7 @@ impl Removal {
 
     /// Returns whether the removal of the reserve file is in flight.
     fn is_releasing_now(&self) -> bool {
-        self.under_way.as_ref().is_some_and(|(_, operation)| gives_room_up(operation))
+        self.under_way.as_ref().is_some_and(|(_, operation)| releases_reserve(operation))
     }
 
     /// Returns whether files of this segment await removal, promised or queued. Nothing may be created under their names until then.
@@ -190,14 +190,14 @@ impl Removal {
         if let Some(index) = self.steps.iter().position(is_free)
             && let Some((target, operation)) = self.steps.remove(index)
         {
-            let operation = operation.unwrap_or_else(|| self.spell_out(index, target));
+            let operation = operation.unwrap_or_else(|| self.expand_linked_removal(index, target));
             self.under_way = Some((target, operation.clone()));
             effects.push(Effect::File { token: StoreToken::Remove.encode(), operation });
         }
     }
 
     /// Expands the removal of a linked segment. Returns the first step and inserts the others at the given index.
-    fn spell_out(&mut self, index: usize, target: Target) -> FileOperation {
+    fn expand_linked_removal(&mut self, index: usize, target: Target) -> FileOperation {
         let Target::Segment(id, name) = target else { unreachable!("all other steps are spelt out") };
         let path = segment_file_name(id, name);
         for operation in [FileOperation::Remove { path: path.clone() }, FileOperation::Status { path }] {
@@ -297,7 +297,7 @@ impl Removal {
     fn push_first(&mut self, operation: FileOperation) {
         *self.left.entry(Target::Log).or_insert(0) += 1;
         // Only the release of the reserve comes earlier.
-        let index = usize::from(self.next().is_some_and(gives_room_up));
+        let index = usize::from(self.next().is_some_and(releases_reserve));
         self.steps.insert(index, (Target::Log, Some(operation)));
     }
 
@@ -318,7 +318,7 @@ impl Removal {
 }
 
 /// Returns whether `operation` removes the reserve file.
-fn gives_room_up(operation: &FileOperation) -> bool {
+fn releases_reserve(operation: &FileOperation) -> bool {
     matches!(operation, FileOperation::Remove { path } if path == RESERVE)
 }
 
@@ -339,7 +339,7 @@ impl Store {
             Err(error) if error.is_shortage() => {
                 self.removal.put_off(now);
                 if error == FileError::Full {
-                    self.give_room_up(now);
+                    self.release_disk_reserve(now);
                 }
                 return;
             }
@@ -385,7 +385,7 @@ impl Store {
                 let is_last =
                     *result == Ok(FileOutcome::Status { links: 1, bytes: file_bytes + TRAILER_BYTES as u64 });
                 // Recently linked files also prove that the filesystem keeps link counts.
-                let is_wanted = self.sharing.stayed_lately(now) > 0 && self.has_room_for_spare(now);
+                let is_wanted = self.sharing.recently_linked(now) > 0 && self.can_keep_spare(now);
                 if is_last && is_wanted && !self.is_disk_full() {
                     // Number these from the top, since log files are numbered from the bottom.
                     let to = spare_file_name(generation, log, u32::MAX - self.removal.reclaimed);
@@ -409,7 +409,7 @@ impl Store {
 
     /// Keeps a log file that is no longer needed as a spare if it fits, and removes it otherwise.
     fn keep_spare(&mut self, now: Mono, path: String) {
-        if self.has_room_for_spare(now) {
+        if self.can_keep_spare(now) {
             self.preparation.add_spare(now, path);
         } else {
             self.removal.remove(Void::Spares(VecDeque::from([path])));
@@ -418,8 +418,8 @@ impl Store {
 
     /// Returns whether one more spare fits within the log's size limit. Recently linked log files raise the allowance, because retention
     /// frees at once as many files as the log needs until its next pass.
-    fn has_room_for_spare(&self, now: Mono) -> bool {
-        let spares = (self.preparation.spares() + 1).saturating_sub(self.sharing.stayed_lately(now));
+    fn can_keep_spare(&self, now: Mono) -> bool {
+        let spares = (self.preparation.spares() + 1).saturating_sub(self.sharing.recently_linked(now));
         let bytes = self.commit.live_bytes() + spares as u64 * self.config.commit.file_bytes;
         bytes <= self.config.commit.log_bytes_max && !self.closing
     }
@@ -431,7 +431,7 @@ impl Store {
     }
 
     /// Removes the spares if the disk is full, to free space for flushing, or if they went unused, to free it for other shards too.
-    pub(super) fn give_spares_up(&mut self, now: Mono) {
+    pub(super) fn discard_unneeded_spares(&mut self, now: Mono) {
         let is_scarce = self.settling.is_disk_full() || self.kept_room.is_given_up();
         let are_wanted = !is_scarce && self.preparation.are_spares_wanted(now);
         if !are_wanted && self.preparation.spares() > 0 {

@@ -176,7 +176,7 @@ impl Store {
     pub fn step_down(&mut self, id: PartitionId) {
         if let Ok(slot) = self.slot(id) {
             let has_led = resident(&mut self.residents, slot).partition.step_down();
-            let mut tickets = self.give_up_uncommitted(slot);
+            let mut tickets = self.abandon_uncommitted(slot);
             if has_led {
                 tickets.extend(self.pending.take_tickets(slot));
             }
@@ -226,7 +226,12 @@ impl Store {
     ///
     /// # Errors
     /// Returns an error if the partition is unknown, the batch does not start at its end, or there is no capacity now.
-    pub fn append_copy(&mut self, id: PartitionId, header: &BatchHeader, batch: &[u8]) -> Result<(), Reason> {
+    pub fn append_as_follower(
+        &mut self,
+        id: PartitionId,
+        header: &BatchHeader,
+        batch: &[u8],
+    ) -> Result<(), Reason> {
         if self.failed || self.abandoned {
             return Err(Reason::ShuttingDown);
         }
@@ -235,7 +240,7 @@ impl Store {
             return Err(Reason::OffsetOutOfRange);
         }
         let is_metadata = id == PartitionId::METADATA;
-        if let Some(code) = self.pressure_on_copies(is_metadata, batch.len()) {
+        if let Some(code) = self.follower_pressure(is_metadata, batch.len()) {
             if !self.lacks_next_file() {
                 self.hurry_flush_for(is_metadata, batch.len());
             }
@@ -270,18 +275,18 @@ impl Store {
 
     /// Handles the leader's report that a majority has everything below `offset`. The part that this replica has becomes visible.
     pub fn commit(&mut self, id: PartitionId, offset: Offset) {
-        self.commit_on(id, offset, Offset(-1));
+        self.commit_as_leader(id, offset, Offset(-1));
     }
 
     /// Like `commit`, for a partition that this node leads. Acknowledges the requests for records below `answered`; later records are on
     /// too few replicas.
-    pub fn commit_on(&mut self, id: PartitionId, offset: Offset, answered: Offset) {
+    pub fn commit_as_leader(&mut self, id: PartitionId, offset: Offset, answered: Offset) {
         let Ok(slot) = self.slot(id) else { return };
-        self.tell_deleted(slot, offset);
+        self.complete_deletions(slot, offset);
         let here = resident(&mut self.residents, slot);
         here.answered = here.answered.max(answered);
         let has_moved = here.partition.commit(offset);
-        if !has_moved && !here.uncommitted.has_unanswered() {
+        if !has_moved && !here.uncommitted.has_unacknowledged() {
             return;
         }
         let log_start = here.partition.log_start();
@@ -291,7 +296,7 @@ impl Store {
         if committed_bytes > 0 {
             here.uncommitted.note_answered(self.counters.batches);
             self.uncommitted_bytes -= committed_bytes;
-            self.look_for_crowd();
+            self.update_crowded_since();
         }
         self.completions.extend(committed.into_iter().map(|committed| {
             let (base_offset, duplicate) = (committed.base_offset, committed.duplicate);
@@ -325,21 +330,21 @@ impl Store {
     }
 
     /// Returns whether a request is waiting for more replicas to receive committed records.
-    pub fn has_unanswered(&self, id: PartitionId) -> bool {
+    pub fn has_unacknowledged(&self, id: PartitionId) -> bool {
         let here = self.slots.get(&id).and_then(|slot| self.residents[slot.0].as_ref());
-        here.is_some_and(|here| here.uncommitted.has_unanswered())
+        here.is_some_and(|here| here.uncommitted.has_unacknowledged())
     }
 
     /// Times out the requests that wait for more replicas, since none are expected for now.
-    pub fn give_up_unanswered(&mut self, id: PartitionId) {
+    pub fn time_out_unacknowledged(&mut self, id: PartitionId) {
         if let Ok(slot) = self.slot(id) {
-            let tickets = resident(&mut self.residents, slot).uncommitted.take_unanswered();
+            let tickets = resident(&mut self.residents, slot).uncommitted.take_unacknowledged();
             self.fail(tickets, Reason::TimedOut);
         }
     }
 
     /// Times out the requests that wait for a majority, since none is expected for now. Their batches keep waiting.
-    pub fn give_up_majority(&mut self, id: PartitionId) {
+    pub fn time_out_majority_waiters(&mut self, id: PartitionId) {
         if let Ok(slot) = self.slot(id) {
             let tickets = resident(&mut self.residents, slot).uncommitted.take_tickets();
             self.fail(tickets, Reason::TimedOut);
@@ -375,7 +380,7 @@ impl Store {
         }
         self.reading.forget(id, None, effects);
         self.note_logged(sequence);
-        let mut tickets = self.give_up_uncommitted(slot);
+        let mut tickets = self.abandon_uncommitted(slot);
         tickets.extend(self.pending.cut(slot, None));
         self.pending.push(sequence, slot, PendingKind::EpochStart { position });
         self.fail(tickets, Reason::NotLeader);

@@ -71,16 +71,18 @@ impl Store {
         let time = self.retention.clock.read(now);
         let began = self.retention.began;
         let starts: Vec<(PartitionId, Offset)> = leading(&self.residents)
-            .filter_map(|here| Some((here.partition.id(), start_wanted(here, began, time)?)))
+            .filter_map(|here| Some((here.partition.id(), retention_log_start(here, began, time)?)))
             .collect();
         self.retention.held_back = (time < now.wall).then(|| HeldBack {
             ahead: Duration::from_millis(now.wall.get().abs_diff(time.get())),
             partitions: leading(&self.residents)
-                .filter(|here| start_wanted(here, began, now.wall) > start_wanted(here, began, time))
+                .filter(|here| {
+                    retention_log_start(here, began, now.wall) > retention_log_start(here, began, time)
+                })
                 .count(),
         });
         let doubted: Vec<(PartitionId, Offset)> = leading(&self.residents)
-            .filter_map(|here| Some((here.partition.id(), kept_in_doubt(here, began, time)?)))
+            .filter_map(|here| Some((here.partition.id(), retained_for_unknown_age(here, began, time)?)))
             .collect();
         doubted.into_iter().for_each(|segment| self.request_newest_time(segment));
         for (id, start) in starts {
@@ -96,7 +98,7 @@ fn leading(residents: &[Option<Resident>]) -> impl Iterator<Item = &Resident> {
 }
 
 /// Returns the log start that retention calls for at `now`, if it is above the current or pending one.
-fn start_wanted(here: &Resident, began: TimestampMs, now: TimestampMs) -> Option<Offset> {
+fn retention_log_start(here: &Resident, began: TimestampMs, now: TimestampMs) -> Option<Offset> {
     let Resident { partition, limits: PartitionLimits { retention_ms, retention_bytes, .. }, .. } = here;
     let ages = Ages::of(here, began, now);
     let by_age = retention_ms.and_then(|age_ms| first_younger(partition, age_ms, ages));
@@ -105,7 +107,7 @@ fn start_wanted(here: &Resident, began: TimestampMs, now: TimestampMs) -> Option
 }
 
 /// Returns the base of the oldest retained segment, if it is retained only because it may hold newer records than is known.
-fn kept_in_doubt(here: &Resident, began: TimestampMs, now: TimestampMs) -> Option<Offset> {
+fn retained_for_unknown_age(here: &Resident, began: TimestampMs, now: TimestampMs) -> Option<Offset> {
     let (ages, age_ms) = (Ages::of(here, began, now), here.limits.retention_ms?);
     let kept =
         here.partition.segments().ages().find(|&segment| !ages.is_old(ages.of_segment(segment), age_ms))?;
@@ -228,7 +230,7 @@ mod tests {
     fn wanted(retention_ms: Option<u64>, retention_bytes: Option<u64>, now: i64) -> Option<Offset> {
         let limits = PartitionLimits { retention_ms, retention_bytes, ..PartitionLimits::default() };
         let here = Resident { limits, ..Resident::new(partition()) };
-        start_wanted(&here, TimestampMs(now), TimestampMs(now))
+        retention_log_start(&here, TimestampMs(now), TimestampMs(now))
     }
 
     fn ages(now: i64) -> Ages {

@@ -22,7 +22,7 @@ pub(super) enum StoreToken {
     /// A step in removing obsolete files.
     Remove,
     /// The check whether the reserve file is back.
-    KeptRoom,
+    DiskReserve,
     /// A step in writing the table of a log file that is being linked as a segment.
     Listing,
     /// A step of the link job with this index.
@@ -43,7 +43,7 @@ impl StoreToken {
             Self::Read(step) => (4, step),
             Self::Remove => (5, 0),
             Self::SyncLog(file) => (6, u64::from(file)),
-            Self::KeptRoom => (7, 0),
+            Self::DiskReserve => (7, 0),
             Self::Listing => (8, 0),
             Self::Linking(index) => (9, index),
             Self::Sparse => (10, 0),
@@ -62,7 +62,7 @@ impl StoreToken {
             4 => Self::Read(value),
             5 => Self::Remove,
             6 => Self::SyncLog(u32::try_from(value).expect("log files have small numbers")),
-            7 => Self::KeptRoom,
+            7 => Self::DiskReserve,
             8 => Self::Listing,
             9 => Self::Linking(value),
             10 => Self::Sparse,

@@ -51,7 +51,7 @@ pub(super) struct Committed {
 
 impl Uncommitted {
     /// Returns whether another batch of `bytes` fits within `bytes_max`. The first batch always fits.
-    pub(super) fn has_room_for(&self, bytes: usize, bytes_max: usize) -> bool {
+    pub(super) fn has_capacity_for(&self, bytes: usize, bytes_max: usize) -> bool {
         self.batches.is_empty() || self.bytes + bytes <= bytes_max
     }
 
@@ -116,12 +116,12 @@ impl Uncommitted {
     }
 
     /// Returns whether a request is waiting for more replicas to receive committed records.
-    pub(super) fn has_unanswered(&self) -> bool {
+    pub(super) fn has_unacknowledged(&self) -> bool {
         !self.unanswered.is_empty()
     }
 
     /// Takes the tickets of the requests that wait for more replicas.
-    pub(super) fn take_unanswered(&mut self) -> Vec<Ticket> {
+    pub(super) fn take_unacknowledged(&mut self) -> Vec<Ticket> {
         let batches = self.unanswered.drain(..);
         batches.flat_map(|batch| batch.ticket.into_iter().chain(batch.duplicates)).collect()
     }
@@ -171,7 +171,7 @@ impl Uncommitted {
     pub(super) fn take_all(&mut self) -> Vec<Ticket> {
         self.bytes = 0;
         self.unanswered.extend(self.batches.drain(..));
-        let mut tickets = self.take_unanswered();
+        let mut tickets = self.take_unacknowledged();
         tickets.extend(self.take_deletions());
         tickets
     }
@@ -225,20 +225,20 @@ mod tests {
         let mut uncommitted = Uncommitted::default();
         uncommitted.push(Offset(0), Offset(1), BYTES_MAX, Some(Ticket(1)));
         uncommitted.push(Offset(1), Offset(2), 1, None);
-        assert!(!uncommitted.has_room_for(1, BYTES_MAX));
+        assert!(!uncommitted.has_capacity_for(1, BYTES_MAX));
         assert_eq!(uncommitted.take_committed(Offset(2), Offset(0)), []);
-        assert!(uncommitted.has_room_for(1, BYTES_MAX) && uncommitted.has_unanswered());
-        assert_eq!(uncommitted.take_unanswered(), [Ticket(1)]);
-        assert!(!uncommitted.has_unanswered());
+        assert!(uncommitted.has_capacity_for(1, BYTES_MAX) && uncommitted.has_unacknowledged());
+        assert_eq!(uncommitted.take_unacknowledged(), [Ticket(1)]);
+        assert!(!uncommitted.has_unacknowledged());
     }
 
     #[test]
     fn what_waits_is_bounded_but_for_one() {
         let mut uncommitted = Uncommitted::default();
-        assert!(uncommitted.has_room_for(2 * BYTES_MAX, BYTES_MAX));
+        assert!(uncommitted.has_capacity_for(2 * BYTES_MAX, BYTES_MAX));
         uncommitted.push(Offset(0), Offset(1), BYTES_MAX - 10, Some(Ticket(1)));
-        assert!(uncommitted.has_room_for(10, BYTES_MAX) && !uncommitted.has_room_for(11, BYTES_MAX));
+        assert!(uncommitted.has_capacity_for(10, BYTES_MAX) && !uncommitted.has_capacity_for(11, BYTES_MAX));
         assert_eq!(uncommitted.take_all(), [Ticket(1)]);
-        assert!(uncommitted.has_room_for(11, BYTES_MAX));
+        assert!(uncommitted.has_capacity_for(11, BYTES_MAX));
     }
 }

@@ -18,7 +18,7 @@ use super::token::StoreToken;
 use super::{RETRY_AFTER, Store, resident};
 
 /// How long a request waits for disk space. The same as the wait for memory or log space.
-const ROOM_WITHIN: Duration = Duration::from_secs(5);
+const SPACE_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The in-flight writes of commit groups, oldest first, and the in-flight log sync.
 #[derive(Debug, Default)]
@@ -110,23 +110,23 @@ impl UnderWay {
 impl Store {
     /// Returns whether the disk has no space for entries that the log has accepted, not even to overwrite existing blocks. Nothing becomes
     /// durable until it has.
-    pub fn is_log_held_up(&self) -> bool {
+    pub fn is_log_stalled(&self) -> bool {
         self.under_way.lacks_room() || self.preparation.is_disk_full() && self.commit.waits_for_file()
     }
 
     /// Returns whether the log has been stalled by a full disk for longer than a request may wait.
-    pub fn is_log_held_up_for_long(&self, now: Mono) -> bool {
-        self.under_way.held_up_since.is_some_and(|since| now.since(since) >= ROOM_WITHIN)
+    pub fn is_log_stalled_too_long(&self, now: Mono) -> bool {
+        self.under_way.held_up_since.is_some_and(|since| now.since(since) >= SPACE_WAIT_MAX)
     }
 
     /// Times out the requests that have waited too long for disk space. Call this every iteration. Their batches still become durable once
     /// there is space. Metadata changes keep waiting, because nothing can be decided until their outcome is known.
     pub fn time_out_stalled_requests(&mut self, now: Mono) {
-        let is_held_up = self.is_log_held_up();
+        let is_held_up = self.is_log_stalled();
         self.under_way.held_up_since = self.under_way.held_up_since.or(Some(now)).filter(|_| is_held_up);
-        if self.is_log_held_up_for_long(now) {
+        if self.is_log_stalled_too_long(now) {
             let metadata = self.slots.get(&PartitionId::METADATA).copied();
-            let mut tickets = self.pending.take_tickets_but(metadata);
+            let mut tickets = self.pending.take_tickets_except(metadata);
             // Requests that wait for a majority depend on this disk too: other replicas are not sent what has no space here.
             for slot in self.pending.slots().into_iter().filter(|slot| Some(*slot) != metadata) {
                 tickets.extend(resident(&mut self.residents, slot).uncommitted.take_tickets());

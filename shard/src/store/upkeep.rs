@@ -80,7 +80,7 @@ pub(super) struct Upkeep {
     /// The next backoff.
     rest: Duration,
     /// Whether the last failed inspection found the disk full.
-    lacked_disk_room: bool,
+    lacked_disk_space: bool,
 }
 
 #[derive(Debug)]
@@ -113,7 +113,7 @@ impl Upkeep {
             corrupt: BTreeSet::new(),
             rests_until: None,
             rest: REST,
-            lacked_disk_room: false,
+            lacked_disk_space: false,
         }
     }
 
@@ -205,8 +205,8 @@ impl Store {
 
     /// Returns whether inspections are blocked because the last attempt lacked an executor, descriptors or memory. A full disk is reported
     /// separately, and its effect ends when space is freed.
-    pub fn is_upkeep_held_up(&self) -> bool {
-        self.upkeep.rest > REST && !self.upkeep.lacked_disk_room
+    pub fn is_upkeep_stalled(&self) -> bool {
+        self.upkeep.rest > REST && !self.upkeep.lacked_disk_space
     }
 
     /// Returns the number of segments that inspections have found corrupt since startup and that still exist unrepaired.
@@ -256,13 +256,13 @@ impl Store {
             }
             Err(Unsound::Unavailable) => {
                 self.counters.inspections_unavailable += 1;
-                self.upkeep.lacked_disk_room = false;
+                self.upkeep.lacked_disk_space = false;
                 self.upkeep.put_off(now.mono, request.kind, (id, base));
             }
             // The index file is written once there is space. Until then reads are slower.
             Err(Unsound::Failed { error, .. }) if error.is_shortage() => {
                 self.counters.inspections_failed += 1;
-                self.upkeep.lacked_disk_room = error == FileError::Full;
+                self.upkeep.lacked_disk_space = error == FileError::Full;
                 self.upkeep.put_off(now.mono, request.kind, (id, base));
             }
             Err(Unsound::Cancelled) => {

@@ -69,7 +69,7 @@ pub(super) enum Start {
 
 /// The result of a handshake step.
 #[derive(Debug)]
-pub(super) struct Shaken {
+pub(super) struct HandshakeOutput {
     pub(super) channel: Box<Channel>,
     /// Application data that the peer sent after the handshake.
     pub(super) plain: BytesMut,
@@ -80,7 +80,7 @@ pub(super) struct Shaken {
 
 impl Start {
     /// Runs a handshake step on the received bytes. Takes up to half a millisecond.
-    pub(super) fn shake(self, arrived: &[u8]) -> Result<Shaken, Error> {
+    pub(super) fn shake(self, arrived: &[u8]) -> Result<HandshakeOutput, Error> {
         let mut channel = match self {
             Self::Accepting(config) => Box::new(Channel::accepting(config)?),
             Self::Dialling(config, name) => Box::new(Channel::dialling(config, name)?),
@@ -91,7 +91,7 @@ impl Start {
         if standing.is_err() {
             channel.last_words(&mut due);
         }
-        Ok(Shaken { channel, plain, due, standing })
+        Ok(HandshakeOutput { channel, plain, due, standing })
     }
 }
 

@@ -32,7 +32,7 @@ enum Side {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
     /// The handshake needs more input before application data can be sent.
-    Shaking,
+    Handshaking,
     /// Both ends may send.
     Open,
     /// The peer has closed its sending side, but can still receive.
@@ -153,7 +153,7 @@ impl Channel {
         Ok(match self.has_ended {
             true => Standing::Ended,
             // A server may send before the client is authenticated, which is never wanted here.
-            false if self.side.common().is_handshaking() => Standing::Shaking,
+            false if self.side.common().is_handshaking() => Standing::Handshaking,
             false => Standing::Open,
         })
     }

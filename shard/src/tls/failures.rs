@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use rustls::{AlertDescription, CertificateError, Error};
 
-use crate::computation::Uncomputed;
+use crate::computation::ComputationError;
 use crate::event::{DialError, Ends};
 use crate::time::Mono;
 
@@ -26,7 +26,7 @@ pub(super) enum Problem {
     /// One of the two ends rejected the other.
     Broken(Error),
     /// The step could not be computed, because of overload or a bug.
-    Uncomputed(Uncomputed),
+    ComputationError(ComputationError),
 }
 
 impl fmt::Display for Problem {
@@ -49,10 +49,10 @@ impl fmt::Display for Problem {
                 out.write_str("the certificate of the other end is not signed by a trusted authority")
             }
             Self::Broken(error) => error.fmt(out),
-            Self::Uncomputed(Uncomputed::Busy) => {
+            Self::ComputationError(ComputationError::Busy) => {
                 out.write_str("the broker is too busy to compute the handshake")
             }
-            Self::Uncomputed(Uncomputed::Panicked) => {
+            Self::ComputationError(ComputationError::Panicked) => {
                 out.write_str("an internal error occurred in the broker")
             }
         }
@@ -72,7 +72,7 @@ impl From<&Problem> for DialError {
 #[derive(Debug, Default)]
 pub(super) struct Failures {
     told: Option<Mono>,
-    untold: u64,
+    from_failover_error: u64,
 }
 
 impl Failures {
@@ -83,11 +83,11 @@ impl Failures {
         // A peer that disconnects in mid-handshake was usually stopped, or has connected elsewhere.
         let is_common = matches!(problem, Problem::Gone);
         if is_common || self.told.is_some_and(|told| now.since(told) < REPEAT_EVERY) {
-            self.untold += u64::from(!is_common);
+            self.from_failover_error += u64::from(!is_common);
             return tracing::debug!("a TLS handshake with {other} failed: {problem}");
         }
         self.told = Some(now);
-        let untold = core::mem::take(&mut self.untold);
-        tracing::warn!(untold, "a TLS handshake with {other} failed: {problem}");
+        let from_failover_error = core::mem::take(&mut self.from_failover_error);
+        tracing::warn!(from_failover_error, "a TLS handshake with {other} failed: {problem}");
     }
 }

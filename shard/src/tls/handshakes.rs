@@ -8,21 +8,21 @@ use bytes::Bytes;
 use rustls::ServerConfig;
 use rustls::pki_types::ServerName;
 
-use super::arriving::{Arriving, Dial, Party, Shaken, Stage, Start, Way};
+use super::arriving::{Arriving, Dial, HandshakeOutput, Party, Stage, Start, Way};
 use super::channel::Standing;
 use super::failures::Problem;
 use super::session::{End, Inbox, Session};
 use super::{Entry, Farewell, TlsHost};
-use crate::computation::{Computation, ComputationToken, Outcome, Uncomputed};
+use crate::computation::{Computation, ComputationError, ComputationToken, Outcome};
 use crate::effect::{DialToken, Effect, Effects};
 use crate::event::{ConnectionId, DialError, Encryption, Ends, Event, Listener};
 use crate::host::Host;
 use crate::time::Now;
 
 /// The handshake timeout for accepted connections.
-pub(super) const ARRIVES_WITHIN: Duration = Duration::from_secs(10);
+pub(super) const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum bytes that a peer may send during the handshake. Certificates take most of it.
-const ARRIVING_BYTES_MAX: usize = 128 * 1024;
+const TLS_HANDSHAKE_BYTES_MAX: usize = 128 * 1024;
 /// The first byte of a TLS handshake record. No frame or request of the other protocols begins with it.
 const HANDSHAKE: u8 = 0x16;
 /// The first byte of a TLS alert record, which rejects a handshake.
@@ -38,7 +38,7 @@ impl<H: Host> TlsHost<H> {
         config: Arc<ServerConfig>,
         effects: &mut Effects<H::Mail>,
     ) {
-        let until = now.mono + ARRIVES_WITHIN;
+        let until = now.mono + TLS_HANDSHAKE_TIMEOUT;
         let arriving = Arriving::new(Way::Accepted(listener, ends), until, Start::Accepting(config));
         let party = arriving.party();
         self.arrivals.crowd(party).enter(until, id);
@@ -98,11 +98,11 @@ impl<H: Host> TlsHost<H> {
         }
         match arriving.way {
             Way::Accepted(listener, ends) if is_first && first != HANDSHAKE => {
-                self.end_arriving(id, Entry::Plain(Inbox::of(arrived)));
+                self.end_handshake_phase(id, Entry::Plain(Inbox::of(arrived)));
                 let event = Event::Accepted { connection: id, listener, ends, encryption: None };
                 self.tell(now, event, effects);
             }
-            _ if arriving.arrived_bytes > ARRIVING_BYTES_MAX => {
+            _ if arriving.arrived_bytes > TLS_HANDSHAKE_BYTES_MAX => {
                 self.give_up(now, id, &Problem::Endless, effects);
             }
             _ => {
@@ -134,23 +134,23 @@ impl<H: Host> TlsHost<H> {
         &mut self,
         now: Now,
         id: ConnectionId,
-        result: Result<Outcome, Uncomputed>,
+        result: Result<Outcome, ComputationError>,
         effects: &mut Effects<H::Mail>,
     ) {
         self.arrivals.handle_computed();
         self.poll_steps(effects);
         let Some(Entry::Arriving(arriving)) = self.table.get_mut(id) else { return };
-        let output: Result<Shaken, rustls::Error> = match result {
+        let output: Result<HandshakeOutput, rustls::Error> = match result {
             Ok(outcome) => *outcome.downcast().expect("what the step gives"),
-            Err(problem) => return self.give_up(now, id, &Problem::Uncomputed(problem), effects),
+            Err(problem) => return self.give_up(now, id, &Problem::ComputationError(problem), effects),
         };
-        let Shaken { channel, plain, due, standing } = match output {
+        let HandshakeOutput { channel, plain, due, standing } = match output {
             Ok(output) => output,
             Err(error) => return self.give_up(now, id, &Problem::Broken(error), effects),
         };
         arriving.due.extend_from_slice(&due);
         match standing {
-            Ok(Standing::Shaking) => {
+            Ok(Standing::Handshaking) => {
                 arriving.stage = Stage::Waits(Start::Further(channel));
                 effects.extend(arriving.poll_send(id));
                 effects.push(Effect::Receive { connection: id, into: None });
@@ -159,7 +159,7 @@ impl<H: Host> TlsHost<H> {
                 let encryption = Some(Encryption { certificates: channel.certificates() });
                 let due = core::mem::take(&mut arriving.due);
                 let session = Session::new(channel, plain, standing, due, arriving.is_sending);
-                let Some(way) = self.end_arriving(id, Entry::Open(Box::new(session))) else { return };
+                let Some(way) = self.end_handshake_phase(id, Entry::Open(Box::new(session))) else { return };
                 self.config.counters.completed.fetch_add(1, Ordering::Relaxed);
                 self.send_on(id, effects);
                 let event = match way {
@@ -182,7 +182,7 @@ impl<H: Host> TlsHost<H> {
     }
 
     /// Ends a connection's handshake phase, successful or not, by replacing its entry with `entry`. Returns how the connection originated.
-    fn end_arriving(&mut self, id: ConnectionId, entry: Entry) -> Option<Way> {
+    fn end_handshake_phase(&mut self, id: ConnectionId, entry: Entry) -> Option<Way> {
         let Entry::Arriving(arriving) = core::mem::replace(self.table.get_mut(id)?, entry) else {
             unreachable!("{id:?} has arrived before")
         };
@@ -207,10 +207,10 @@ impl<H: Host> TlsHost<H> {
         let Some(Entry::Arriving(arriving)) = self.table.get_mut(id) else { return Farewell::Silent };
         let speaks_tls = matches!(arriving.first, Some(HANDSHAKE | ALERT));
         // Only the peer's response shows that it does not support TLS.
-        let may_be_plain = self.config.nodes.as_ref().is_some_and(|nodes| nodes.or_plainly)
+        let may_be_plain = self.config.nodes.as_ref().is_some_and(|nodes| nodes.allows_plaintext)
             && !speaks_tls
-            && !matches!(problem, Problem::Late | Problem::Uncomputed(_));
-        match self.end_arriving(id, Entry::Over(Farewell::Silent)) {
+            && !matches!(problem, Problem::Late | Problem::ComputationError(_));
+        match self.end_handshake_phase(id, Entry::Over(Farewell::Silent)) {
             Some(Way::Dialled(token, dial)) if may_be_plain && !self.encrypting.contains(&dial.address) => {
                 Farewell::Again(token, dial)
             }
@@ -256,7 +256,7 @@ impl<H: Host> TlsHost<H> {
         if let Some(Entry::Arriving(_)) = self.table.get_mut(id) {
             let notice = self.part(now, id, &Problem::Gone);
             self.table.remove(id);
-            return self.tell_farewell(now, id, notice, effects);
+            return self.deliver_close_notice(now, id, notice, effects);
         }
         let notice = match self.table.remove(id) {
             Some(Entry::Over(notice)) => notice,
@@ -268,10 +268,10 @@ impl<H: Host> TlsHost<H> {
             }
             _ => Farewell::Closed(unsent),
         };
-        self.tell_farewell(now, id, notice, effects);
+        self.deliver_close_notice(now, id, notice, effects);
     }
 
-    fn tell_farewell(
+    fn deliver_close_notice(
         &mut self,
         now: Now,
         id: ConnectionId,

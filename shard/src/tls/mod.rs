@@ -81,7 +81,7 @@ pub struct NodesConfig {
     /// For outgoing connections.
     pub client: Arc<ClientConfig>,
     /// Whether to fall back to plaintext for a node that does not support TLS.
-    pub or_plainly: bool,
+    pub allows_plaintext: bool,
 }
 
 /// Handshake counters of a node, since startup.

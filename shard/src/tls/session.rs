@@ -64,7 +64,7 @@ impl Session {
         }
         // The buffered part of a record is short, and plaintext is never longer than its record.
         let bytes_max = arrived.len() + self.channel.held_bytes();
-        let plain = self.inbox.place_for(bytes_max);
+        let plain = self.inbox.buffer_with_capacity_for(bytes_max);
         let standing = self.channel.receive(arrived, plain, &mut self.due)?;
         self.inbox.has_ended |= standing == Standing::Ended;
         Ok(())
@@ -236,7 +236,7 @@ impl Inbox {
     }
 
     /// Returns the buffer for up to `bytes_max` more bytes: the host's own if they fit.
-    fn place_for(&mut self, bytes_max: usize) -> &mut BytesMut {
+    fn buffer_with_capacity_for(&mut self, bytes_max: usize) -> &mut BytesMut {
         match &mut self.wanted {
             Some(Wanted::Into(buffer, _))
                 if self.surplus.is_empty() && buffer.capacity() - buffer.len() >= bytes_max =>

@@ -71,7 +71,7 @@ pub struct Permissions {
     /// ACLs by principal.
     acls: BTreeMap<String, BTreeSet<Acl>>,
     /// ACLs by resource, then by user.
-    things: BTreeMap<Kind, Things>,
+    things: BTreeMap<Kind, ResourceAcls>,
     /// Whether denials are only logged. `None` if never set.
     trial: Option<bool>,
 }
@@ -81,13 +81,13 @@ type Rules = BTreeMap<String, Vec<Acl>>;
 
 /// The ACLs for the resources of one type.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Things {
+struct ResourceAcls {
     names: BTreeMap<String, Rules>,
     /// Prefixes grouped by length, so that a name needs only one lookup for each length in use.
     prefixes: BTreeMap<usize, BTreeMap<String, Rules>>,
 }
 
-impl Things {
+impl ResourceAcls {
     /// Returns the rules that match `name`. Literal rules are included only if `is_whole`.
     fn rules<'a, 'n>(
         &'a self,
@@ -140,7 +140,7 @@ impl Permissions {
         let Some(resources) = self.things.get(&resource.kind) else { return (false, None) };
         let mut allowed = None;
         for acl in resources.rules(resource.name, true).flat_map(|rules| of(rules, caller)) {
-            if !acl.is_allowed && is_banned(acl.operation, operation) {
+            if !acl.is_allowed && denial_covers(acl.operation, operation) {
                 return (false, Some(acl));
             }
             if allowed.is_none() && acl.is_allowed && is_permitted(acl.operation, operation) {
@@ -165,7 +165,7 @@ impl Permissions {
             // A literal deny ACL does not affect other names with the same prefix.
             let is_whole = !acl.is_prefix && acl.name != ANY;
             let mut rules = resources.rules(&acl.name, is_whole).flat_map(|rules| of(rules, caller));
-            !rules.any(|ban| !ban.is_allowed && is_banned(ban.operation, operation))
+            !rules.any(|ban| !ban.is_allowed && denial_covers(ban.operation, operation))
         })
     }
 
@@ -241,14 +241,14 @@ fn is_from(acl: &Acl, caller: Caller<'_>) -> bool {
 }
 
 /// Returns whether denying `banned` also denies `wanted`.
-fn is_banned(banned: Operation, wanted: Operation) -> bool {
+fn denial_covers(banned: Operation, wanted: Operation) -> bool {
     banned == wanted || banned == Operation::All
 }
 
 /// Returns whether allowing `permitted` also allows `wanted`. The right to change a resource implies the right to describe it.
 fn is_permitted(permitted: Operation, wanted: Operation) -> bool {
     use Operation::{Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
-    is_banned(permitted, wanted)
+    denial_covers(permitted, wanted)
         || match wanted {
             Describe => matches!(permitted, Read | Write | Delete | Alter),
             DescribeConfigs => permitted == AlterConfigs,

@@ -38,7 +38,7 @@ fn check(acls: &[&str], user: &str, operation: Operation, topic: &str, is_allowe
 }
 
 #[test]
-fn what_nobody_has_permitted_is_refused() {
+fn operations_without_an_acl_are_denied() {
     check(&[], "ann", Read, "orders", false);
     check(&["allow bob read topic orders"], "ann", Read, "orders", false);
     check(&["allow ann read topic orders"], "ann", Read, "orders", true);
@@ -48,7 +48,7 @@ fn what_nobody_has_permitted_is_refused() {
 }
 
 #[test]
-fn names_match_whole_by_their_beginning_or_all() {
+fn names_match_literally_by_prefix_or_by_wildcard() {
     for name in ["orders", "ord*", "*"] {
         check(&[&format!("allow ann read topic {name}")], "ann", Read, "orders", true);
     }
@@ -59,7 +59,7 @@ fn names_match_whole_by_their_beginning_or_all() {
 }
 
 #[test]
-fn a_ban_wins_whichever_is_closer() {
+fn deny_wins_regardless_of_specificity() {
     for ban in ["deny ann read topic *", "deny * read topic orders", "deny ann all topic ord*"] {
         check(&["allow ann read topic orders", ban], "ann", Read, "orders", false);
     }
@@ -69,7 +69,7 @@ fn a_ban_wins_whichever_is_closer() {
 }
 
 #[test]
-fn whoever_may_change_something_may_see_it() {
+fn permission_to_change_implies_describe() {
     for operation in ["read", "write", "delete", "alter", "describe", "all"] {
         check(&[&format!("allow ann {operation} topic orders")], "ann", Describe, "orders", true);
     }
@@ -93,7 +93,7 @@ fn acls_match_addresses_and_unauthenticated_clients() {
 }
 
 #[test]
-fn somewhere_is_where_no_ban_takes_all_of_it_away() {
+fn any_resource_check_passes_unless_a_deny_covers_every_allow() {
     let somewhere = |acls: &[&str], operation| {
         permissions(acls).allow_anywhere(caller("ann", "10.0.0.1"), operation, Kind::Topic)
     };
@@ -110,7 +110,7 @@ fn somewhere_is_where_no_ban_takes_all_of_it_away() {
 }
 
 #[test]
-fn what_goes_leaves_nothing_behind() {
+fn removed_acls_leave_nothing_behind() {
     let words =
         ["allow ann read topic orders", "deny * all topic ord*", "allow bob create cluster kafka-cluster"];
     let mut permissions = permissions(&words);
@@ -126,12 +126,12 @@ fn what_goes_leaves_nothing_behind() {
     let remove = words.iter().map(|words| acl(words)).collect();
     permissions.alter(&AlterAcls { remove, trial: Some(true), ..AlterAcls::default() });
     assert_eq!((permissions.count(), permissions.trial()), (0, Some(true)));
-    assert!(permissions.things.values().all(|things| *things == Things::default()), "{permissions:?}");
+    assert!(permissions.things.values().all(|things| *things == ResourceAcls::default()), "{permissions:?}");
     assert!(!permissions.judge(bob, All, Resource::CLUSTER).0);
 }
 
 #[test]
-fn what_would_never_match_is_refused() {
+fn acl_that_could_never_match_is_refused() {
     let good = acl("allow ann read topic orders");
     let cluster = Acl { kind: Kind::Cluster, name: CLUSTER.to_owned(), ..good.clone() };
     assert_eq!((good.check(), cluster.check()), (Ok(()), Ok(())));

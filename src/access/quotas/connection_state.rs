@@ -40,7 +40,7 @@ struct Found {
 
 impl Standing {
     /// Sets the client id.
-    pub fn name_client(&mut self, name: &str) {
+    pub fn set_client_id(&mut self, name: &str) {
         // The truncated name is still longer than any name with a quota.
         let name = &name[..name.ceil_char_boundary(NAME_BYTES_MAX + 1)];
         if self.client != name {

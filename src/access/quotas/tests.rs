@@ -2,7 +2,7 @@ use super::testing::change;
 use super::*;
 
 #[test]
-fn the_quota_holds_that_kafka_would_take() {
+fn quota_precedence_matches_kafka() {
     let order = [
         "user=ann client-id=app",
         "user=ann client-id",
@@ -38,7 +38,7 @@ fn an_address_is_found_however_it_was_written() {
 }
 
 #[test]
-fn what_would_limit_nobody_is_refused() {
+fn quota_that_could_never_apply_is_refused() {
     for (entity, key, value, problem) in [
         ("", "producer_byte_rate", 1.0, "Invalid empty"),
         ("group=a", "producer_byte_rate", 1.0, "Unhandled"),

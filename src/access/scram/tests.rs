@@ -54,7 +54,7 @@ fn the_example_of_the_standard_is_followed_to_the_letter() {
 }
 
 #[test]
-fn a_client_that_says_its_nonce_twice_is_let_in() {
+fn client_that_repeats_its_nonce_is_accepted() {
     // As librdkafka 2.6.0 does; computed with Python's hashlib.
     let nonce = format!("rOprNGfwEbeRWgbNEkqOrOprNGfwEbeRWgbNEkqO{SERVER_NONCE}");
     let answer = format!("c=biws,r={nonce},p=1Y75+q7XaCGJj/r6vyQWwoNxSzV5ksS8xhp5Lqyriec=");

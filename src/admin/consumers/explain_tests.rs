@@ -43,7 +43,7 @@ fn codes(standing: &GroupStatus) -> Vec<&'static str> {
 }
 
 #[test]
-fn a_group_without_consumers_is_told_from_one_that_has_read_all() {
+fn group_without_consumers_is_distinguished_from_one_that_has_caught_up() {
     let mut empty = standing("Empty", &[]);
     empty.shares = vec![share(0, 0, None, 5, 0)];
     assert_eq!(codes(&empty), ["well"]);
@@ -54,14 +54,14 @@ fn a_group_without_consumers_is_told_from_one_that_has_read_all() {
 }
 
 #[test]
-fn a_group_that_has_read_more_than_there_is_has_to_be_set_back() {
+fn group_ahead_of_the_log_end_needs_an_offset_reset() {
     let mut ahead = standing("Empty", &[]);
     ahead.shares = vec![share(0, -70, None, 5, 0)];
     assert_eq!(codes(&ahead), ["beyond_end"]);
 }
 
 #[test]
-fn a_rebalance_names_whoever_it_waits_for() {
+fn rebalance_names_the_members_it_waits_for() {
     let mut waiting = standing("PreparingRebalance", &["a", "b"]);
     waiting.group.members[0].step = "joined".to_owned();
     waiting.group.members[1].step = "to_join".to_owned();
@@ -77,7 +77,7 @@ fn a_rebalance_names_whoever_it_waits_for() {
 }
 
 #[test]
-fn who_keeps_what_others_are_to_have_is_named() {
+fn member_that_does_not_revoke_is_named() {
     let mut moving = standing("Reconciling", &["a", "b"]);
     assert_eq!(codes(&moving), ["moves", "well"]);
     moving.group.members[1].step = "to_release".to_owned();
@@ -91,7 +91,7 @@ fn who_keeps_what_others_are_to_have_is_named() {
 }
 
 #[test]
-fn a_record_that_nobody_gets_past_is_shown_with_the_way_around_it() {
+fn poison_record_is_shown_with_a_way_to_skip_it() {
     let mut stuck = standing("Stable", &["a"]);
     stuck.shares = vec![share(0, 0, Some("a"), 9, 0), share(3, 50, Some("a"), 300_000, 300_000)];
     let findings = explain(&stuck, NOW);
@@ -109,7 +109,7 @@ fn a_record_that_nobody_gets_past_is_shown_with_the_way_around_it() {
 }
 
 #[test]
-fn a_lag_is_for_more_consumers_more_partitions_or_other_keys() {
+fn lag_suggests_more_consumers_more_partitions_or_other_keys() {
     let late = |partition, lag, member| share(partition, lag, Some(member), 3_000, 30_000);
     let mut slow = standing("Stable", &["a"]);
     slow.shares = vec![late(0, 500, "a"), late(1, 600, "a")];
@@ -171,7 +171,7 @@ fn partitions_that_nobody_reads_or_that_lost_records_are_named() {
 }
 
 #[test]
-fn what_stands_behind_an_open_transaction_is_lag_and_may_have_been_read() {
+fn records_after_an_open_transaction_count_as_lag_and_may_have_been_read() {
     let mut held = standing("Stable", &["a"]);
     held.shares = vec![share(0, 50, Some("a"), 600_000, 0)];
     held.shares[0].ends.as_mut().unwrap().end = Offset(100);
@@ -181,7 +181,7 @@ fn what_stands_behind_an_open_transaction_is_lag_and_may_have_been_read() {
 }
 
 #[test]
-fn a_group_that_never_rests_is_told_why() {
+fn constantly_rebalancing_group_gets_an_explanation() {
     let mut restless = standing("Stable", &["a", "b"]);
     restless.shares = vec![share(0, 0, Some("a"), 5, 0)];
     assert_eq!(codes(&restless), ["idle_members", "well"]);
@@ -203,7 +203,7 @@ fn a_group_that_never_rests_is_told_why() {
 }
 
 #[test]
-fn lengths_of_time_have_the_unit_that_people_would_take() {
+fn durations_use_a_readable_unit() {
     let told = [-5, 900, 30_000, 600_000, 7_200_000, 259_200_000].map(age);
     assert_eq!(told, ["0 ms", "900 ms", "30 s", "10 min", "2 h", "3 days"]);
 }

@@ -2,7 +2,7 @@
 
 use ringmain_client::TransactionDescription;
 use ringmain_metadata::health::{
-    catching_up_words, full_disk_words, leaderless_words, of_counter, under_replicated_message,
+    catching_up_message, full_disk_message, leaderless_message, of_counter, under_replicated_message,
 };
 use ringmain_wire::native::cluster::{ClusterDescription, NodeDescription};
 use ringmain_wire::native::hot::HotResponse;
@@ -128,7 +128,7 @@ fn problems_of(stats: &ShardStats, is_reported: bool, is_among_others: bool) -> 
     let (damaged, unserved) = (count("partitions_damaged"), count("segments_unserved"));
     let behind: Vec<_> = stats.counters.iter().filter_map(of_counter).collect();
     let all = [
-        (count("disk_full"), full_disk_words(is_among_others).to_owned()),
+        (count("disk_full"), full_disk_message(is_among_others).to_owned()),
         (
             count("partitions_held_by_clock"),
             format!(
@@ -166,7 +166,7 @@ fn problems_of(stats: &ShardStats, is_reported: bool, is_among_others: bool) -> 
         ),
         (
             count("partitions_without_leader"),
-            leaderless_words(count("partitions_without_leader")),
+            leaderless_message(count("partitions_without_leader")),
         ),
         (
             count("partitions_under_replicated"),
@@ -174,7 +174,7 @@ fn problems_of(stats: &ShardStats, is_reported: bool, is_among_others: bool) -> 
         ),
         (
             count("partitions_catching_up"),
-            catching_up_words(count("partitions_catching_up")),
+            catching_up_message(count("partitions_catching_up")),
         ),
         (
             if is_reported { 0 } else { count("outside_cluster") },

@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn who_sends_through_another_node_is_told_to_go_to_the_leader() {
+    fn producer_that_sends_through_another_node_is_advised_to_use_the_leader() {
         let busy = sale_at(4, FORWARDING, None);
         assert!(
             busy.words
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_stay_text_that_no_terminal_obeys() {
+    fn keys_cannot_inject_terminal_control_codes() {
         assert_eq!(shown(&key(b"\x1b[2J\n", 0)), r#""\u{1b}[2J\n""#);
         assert_eq!(shown(&key(&[0, 0, 1, 0xff], 0)), "0x000001ff");
         assert_eq!(shown(&FrequentKey { length: 2_000, ..key(b"ab\xc3", 0) }), "\"ab\"... (2,000 bytes)");

@@ -73,7 +73,7 @@ impl TransactionDocument {
     }
 
     /// Lists the transaction's first partitions, and how many more there are.
-    pub fn partition_words(&self, named_max: usize) -> String {
+    pub fn describe_partitions(&self, named_max: usize) -> String {
         let named = self.partitions.iter().take(named_max);
         let named: Vec<_> = named.map(|it| format!("{}/{}", it.topic, it.partition)).collect();
         match self.partitions.len() - named.len() {
@@ -98,7 +98,7 @@ impl TransactionDocument {
         };
         Some(format!(
             "the transaction of {id:?} (producer {producer_id}) has held readers of {} back for {open_for}: {remedy}",
-            self.partition_words(PARTITIONS_NAMED_MAX)
+            self.describe_partitions(PARTITIONS_NAMED_MAX)
         ))
     }
 }

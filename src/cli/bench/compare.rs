@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use ringmain_bench::client_loop::{Pulse, Stop};
-use ringmain_bench::compare::{Audience, CompareOptions, Contender, SlotBegins, compare};
+use ringmain_bench::compare::{CompareObserver, CompareOptions, Contender, SlotStart, compare};
 use ringmain_bench::limit::LimitOptions;
 use ringmain_bench::result::{Content, Document, Slot};
 use ringmain_commands::common::Format;
@@ -212,8 +212,8 @@ impl Display {
     }
 }
 
-impl Audience for Display {
-    fn slot(&mut self, slot: SlotBegins) {
+impl CompareObserver for Display {
+    fn slot(&mut self, slot: SlotStart) {
         if slot.round == 0 {
             self.slot = format!("warming {}, run {}", slot.target, slot.attempt);
             return self.progress.show(&self.slot);

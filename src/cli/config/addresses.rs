@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_are_told_a_host_and_a_port_if_need_be() {
+    fn advertised_address_is_a_host_with_an_optional_port() {
         let told = |text: &str| parse_advertised(text).unwrap().map(|(host, port)| (host, port.unwrap_or(0)));
         assert_eq!(told(""), None);
         for (text, host, port) in [

@@ -9,7 +9,7 @@ use ringmain_commands::failure::Failure;
 use ringmain_wal::segment::shared::{Part, TRAILER_BYTES, Table};
 
 /// The maximum size of one read: a whole log file, so no intact commit group or batch exceeds it.
-pub(super) const PIECE_BYTES_MAX: usize = 64 << 20;
+pub(super) const CHUNK_READ_BYTES_MAX: usize = 64 << 20;
 /// The size of a read, unless the caller requests more.
 const PIECE_BYTES: usize = 1 << 20;
 

@@ -19,7 +19,7 @@ use ringmain_wal::names::{parse_log_file_name, parse_segment_name};
 use ringmain_wal::superblock::{self, SLOT_BYTES};
 
 use self::lines::{EndLine, EntryLine, GroupLine, NextGroup};
-use super::chunk_reader::{PIECE_BYTES_MAX, Pieces};
+use super::chunk_reader::{CHUNK_READ_BYTES_MAX, Pieces};
 use super::report::{Damage, Report, print_to_stdout};
 
 /// The hint printed when damage is found.
@@ -121,7 +121,7 @@ fn print(
                     (end.how, end.zero_bytes) = ("zeroes", left_bytes);
                     break;
                 }
-                end.next_group = find_behind(pieces, file, position)?;
+                end.next_group = find_group_after(pieces, file, position)?;
                 if is_void && end.next_group.is_none() {
                     end.how = "former";
                     break;
@@ -183,7 +183,7 @@ fn check(
     if u64::from(length) > left_bytes {
         return Err(format!("group {sequence} of {length} bytes, of which the file holds {left_bytes}"));
     }
-    if length as usize > PIECE_BYTES_MAX {
+    if length as usize > CHUNK_READ_BYTES_MAX {
         return Err(format!("group {sequence} of {length} bytes, above the maximum size"));
     }
     Ok(header)
@@ -201,7 +201,7 @@ fn describe(position: u64, header: &GroupHeader, bytes: &[u8]) -> GroupLine {
 }
 
 /// Finds the first commit group of this log after the damage. If there is one, the log continued past this position.
-fn find_behind(pieces: &mut Pieces, file: LogFile, position: u64) -> Result<Option<NextGroup>, Failure> {
+fn find_group_after(pieces: &mut Pieces, file: LogFile, position: u64) -> Result<Option<NextGroup>, Failure> {
     let mut position = position - position % BLOCK_BYTES as u64;
     loop {
         position += BLOCK_BYTES as u64;

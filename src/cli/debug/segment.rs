@@ -18,7 +18,7 @@ use ringmain_wire::batch::{BatchError, BatchHeader, Codec, HEADER_BYTES};
 use ringmain_wire::ids::Offset;
 use serde::Serialize;
 
-use super::chunk_reader::{PIECE_BYTES_MAX, Pieces};
+use super::chunk_reader::{CHUNK_READ_BYTES_MAX, Pieces};
 use super::report::{Damage, Report, print_to_stdout};
 
 /// The hint printed when damage is found.
@@ -227,13 +227,13 @@ fn print(
 
 /// Returns whether `needed_bytes` fits in one read and in the rest of the file.
 fn is_readable(needed_bytes: usize, left_bytes: u64) -> bool {
-    needed_bytes <= PIECE_BYTES_MAX && needed_bytes as u64 <= left_bytes
+    needed_bytes <= CHUNK_READ_BYTES_MAX && needed_bytes as u64 <= left_bytes
 }
 
 fn reason_of(end: ScanEnd, left_bytes: u64) -> String {
     match end {
         ScanEnd::Damaged { reason, .. } => reason.to_string(),
-        ScanEnd::Incomplete { needed_bytes } if needed_bytes > PIECE_BYTES_MAX => {
+        ScanEnd::Incomplete { needed_bytes } if needed_bytes > CHUNK_READ_BYTES_MAX => {
             format!("a batch of {needed_bytes} bytes, above the maximum size")
         }
         ScanEnd::Incomplete { needed_bytes } if needed_bytes == HEADER_BYTES => {
@@ -463,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_batch_ends_the_walk_with_its_place_and_reason() {
+    fn invalid_batch_ends_the_scan_with_its_position_and_reason() {
         let (bytes, starts) = segment(&[3, 2]);
         let damage = |bytes: &[u8]| {
             let (lines, damage) = printed(bytes, Format::Text);

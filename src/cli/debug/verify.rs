@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_has_its_line_and_its_place() {
+    fn damage_is_printed_with_its_location() {
         let root = started();
         let path = root.path().join("superblock");
         let mut bytes = fs::read(&path).unwrap();
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_reads_no_further_is_not_told_that_all_is_sound() {
+    fn closed_output_does_not_report_success() {
         let root = started();
         let verified = || {
             let mut directory = lock(root.path()).unwrap();

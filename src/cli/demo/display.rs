@@ -251,7 +251,7 @@ mod tests {
         let at = instant();
         ledger.send(5_000, at);
         ledger.acknowledge(5_000, at);
-        ledger.meet_other();
+        ledger.count_foreign_record();
         let (text, document) = summary(&ledger, Duration::from_millis(1_250));
         assert_eq!(
             text,

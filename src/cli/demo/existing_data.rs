@@ -14,7 +14,7 @@ use super::orders::Order;
 ///
 /// # Errors
 /// Returns an error if only other topics exist, if a partition's first record is not a demo order, or if a partition cannot be read.
-pub(super) async fn refuse_records_of_others(client: &Client, place: &Place) -> Result<(), Failure> {
+pub(super) async fn reject_foreign_records(client: &Client, place: &Place) -> Result<(), Failure> {
     let topics = client.list_topics(false).await?;
     if topics.is_empty() {
         return Ok(());

@@ -22,7 +22,7 @@ use crate::cli::bench::flash_sale::{SaleArguments, run_steps, stopped_by_signals
 use crate::cli::serve::checked;
 
 /// Seconds from the start of the sale until the broker is queried for hot partitions.
-const ASKED_AFTER: f64 = 3.0;
+const QUERY_AFTER_SECONDS: f64 = 3.0;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -57,7 +57,7 @@ pub(super) fn run(arguments: &HotKeyArguments, format: Format) -> Result<(), Fai
     let mut is_requested = false;
     let mut during = |step, pulse: &Pulse| {
         if step == Step::OneKeyUnlimited
-            && pulse.elapsed >= ASKED_AFTER
+            && pulse.elapsed >= QUERY_AFTER_SECONDS
             && !core::mem::replace(&mut is_requested, true)
         {
             let reach = BrokerArguments::own(address.clone());

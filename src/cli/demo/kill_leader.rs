@@ -30,7 +30,7 @@ const NODES: u32 = 3;
 const BEFORE: Duration = Duration::from_secs(3);
 const AFTER: Duration = Duration::from_secs(4);
 /// The interval at which partition leaders are polled.
-const LOOKED_AT_EVERY: Duration = Duration::from_millis(2);
+const POLLED_EVERY: Duration = Duration::from_millis(2);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -145,7 +145,7 @@ async fn watch(
     let mut ledger = Ledger::default();
     flow(&mut traffic, &mut ledger, interrupts, BEFORE, |_, _| {}).await?;
 
-    let (node, led) = a_leader(client).await?;
+    let (node, led) = find_first_leader(client).await?;
     let (sender, mut seen) = unbounded_channel();
     for survivor in nodes.all().iter().filter(|other| other.id != node) {
         // Connect before the kill, so that connecting does not delay the observations.
@@ -221,7 +221,7 @@ fn interrupted() -> Failure {
 }
 
 /// Returns the leader of the first partition and all partitions that it leads.
-async fn a_leader(client: &Client) -> Result<(NodeId, BTreeSet<PartitionIndex>), Failure> {
+async fn find_first_leader(client: &Client) -> Result<(NodeId, BTreeSet<PartitionIndex>), Failure> {
     let partitions = client.describe_topic(TOPIC).await?.partitions;
     let leader = partitions.iter().map(|partition| partition.leader).find(|leader| *leader != NO_NODE);
     let leader = leader.ok_or_else(|| Failure::failed("demo_failed", "no partition has a leader"))?;
@@ -246,7 +246,7 @@ async fn look(client: Client, dead: NodeId, led: BTreeSet<PartitionIndex>, seen:
                 return;
             }
         }
-        tokio::time::sleep(LOOKED_AT_EVERY).await;
+        tokio::time::sleep(POLLED_EVERY).await;
     }
 }
 
@@ -299,7 +299,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_who_saw_it_counts_and_all_is_told_from_the_kill_on() {
+    fn earliest_observation_counts_and_times_are_relative_to_the_kill() {
         let (killed, ms) = (instant(), Duration::from_millis);
         let seen = [
             Seen::Detected(killed + ms(9)),

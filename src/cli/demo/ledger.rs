@@ -58,7 +58,7 @@ impl Ledger {
                         self.consume(order.order, at);
                         return Ok(Some((order, partition, offset)));
                     }
-                    None => self.meet_other(),
+                    None => self.count_foreign_record(),
                 }
             }
             Event::ReadingFailed { error } => {
@@ -103,7 +103,7 @@ impl Ledger {
     }
 
     /// Counts a record that is not an order of this run.
-    pub(super) fn meet_other(&mut self) {
+    pub(super) fn count_foreign_record(&mut self) {
         self.others += 1;
     }
 
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_acknowledged_and_did_not_come_back_is_missing() {
+    fn acknowledged_but_unconsumed_orders_are_missing() {
         let (mut ledger, later) = sent(3);
         ledger.acknowledge(0, later);
         ledger.consume(0, later + AFTER);
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_twice_is_a_duplicate() {
+    fn order_consumed_twice_is_a_duplicate() {
         let (mut ledger, later) = sent(2);
         ledger.acknowledge(0, later);
         for order in [0, 0, 1, 1] {
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn what_failed_is_neither_missing_nor_a_duplicate() {
+    fn failed_order_is_neither_missing_nor_a_duplicate() {
         let (mut ledger, later) = sent(1);
         ledger.fail(0);
         ledger.consume(0, later);

@@ -32,7 +32,7 @@ use tokio::time::MissedTickBehavior;
 use self::broker::Broker;
 use self::data_dir::Place;
 use self::display::{Display, Moment, summary};
-use self::existing_data::refuse_records_of_others;
+use self::existing_data::reject_foreign_records;
 use self::hot_key::HotKeyArguments;
 use self::kill_leader::KillLeaderArguments;
 use self::ledger::Ledger;
@@ -46,7 +46,7 @@ const PARTITIONS: u32 = 10;
 /// More nodes would only contend with each other on one host.
 const NODES_MAX: u32 = 7;
 /// How long disk latency is measured before the broker starts.
-const FLOOR_TIME: Duration = Duration::from_millis(300);
+const DISK_PROBE_TIME: Duration = Duration::from_millis(300);
 /// The time allowed for in-flight orders when the demo ends. An acknowledged order not consumed by then counts as lost.
 const DRAIN_AT_MOST: Duration = Duration::from_secs(10);
 
@@ -103,11 +103,11 @@ pub(super) fn run(arguments: &DemoArguments, format: Format) -> Result<(), Failu
             1 => Place::choose(arguments.data_dir.as_deref())?,
             _ => Place::choose_for_nodes(arguments.data_dir.as_deref())?,
         };
-        let floor = synced_write_latency(&place.existing(), FLOOR_TIME);
+        let floor = synced_write_latency(&place.existing(), DISK_PROBE_TIME);
         let broker = Broker::start(&place, arguments.nodes, &arguments.driver)?;
         let broker_arguments = BrokerArguments::own(broker.address());
         if place.is_kept() {
-            with_client(&broker_arguments, async |client| refuse_records_of_others(&client, &place).await)?;
+            with_client(&broker_arguments, async |client| reject_foreign_records(&client, &place).await)?;
         }
         Ok((place, floor, broker, broker_arguments))
     })?;

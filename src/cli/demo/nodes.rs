@@ -26,7 +26,7 @@ const VARIABLES: &str = "RINGMAIN_";
 const FOUNDED_WITHIN: Duration = Duration::from_secs(20);
 /// How long the nodes may take to shut down gracefully.
 const STOPPED_WITHIN: Duration = Duration::from_secs(10);
-const LOOKED_AT_EVERY: Duration = Duration::from_millis(20);
+const POLLED_EVERY: Duration = Duration::from_millis(20);
 /// How much of the log is shown for a node that failed to start.
 const LOG_BYTES_SHOWN: usize = 2_000;
 
@@ -118,7 +118,7 @@ impl Nodes {
         while self.nodes.iter_mut().any(|node| node.is_running() == Some(true))
             && began.elapsed() < STOPPED_WITHIN
         {
-            park_timeout(LOOKED_AT_EVERY);
+            park_timeout(POLLED_EVERY);
         }
         if had_ended {
             let message = "too few nodes are left: the cluster needs more than half of them";
@@ -165,7 +165,7 @@ pub(super) async fn wait_until_founded(client: &Client) -> Result<(), Failure> {
             let message = format!("the nodes have not become a cluster: {}", cluster.problems.join("; "));
             return Err(Failure::failed("demo_failed", message));
         }
-        tokio::time::sleep(LOOKED_AT_EVERY).await;
+        tokio::time::sleep(POLLED_EVERY).await;
     }
 }
 

@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn an_authority_that_cannot_go_on_is_not_replaced() {
+    fn unusable_authority_is_not_replaced() {
         let directory = tempfile::tempdir().expect("a directory");
         let out = directory.path();
         generate(out, &[], NOW).expect("files");

@@ -137,7 +137,7 @@ pub(super) fn of(values: &Values, node: NodeId) -> Result<Option<Cluster>, Failu
         values.text("listen.rpc").map(|_| values.get("listen.rpc", parse_address_or_off)).transpose()?;
     if has_others {
         tls::check_nodes(values)?;
-    } else if why_deaf(values)?.is_some() {
+    } else if why_no_rpc_listener(values)?.is_some() {
         return Ok(None);
     }
     let rpc = match (given, &own) {
@@ -163,7 +163,7 @@ pub(super) fn of(values: &Values, node: NodeId) -> Result<Option<Cluster>, Failu
 
 /// Returns the reason, if any, why a standalone node opens no RPC listener: a node that joined would get data that clients must
 /// authenticate for.
-fn why_deaf(values: &Values) -> Result<Option<&'static str>, Failure> {
+fn why_no_rpc_listener(values: &Values) -> Result<Option<&'static str>, Failure> {
     let (tls, demand) = (tls::of(values)?, values.get("listen.auth", parse_demand)?);
     let knows_nodes = tls.as_ref().is_some_and(|tls| tls.node_authorities.is_some());
     Ok(match demand {
@@ -222,7 +222,8 @@ const fn loopback(port: u16) -> SocketAddr {
 pub(super) fn warnings(values: &Values, node: NodeId) -> Result<Vec<String>, Failure> {
     let rpc = values.spoken("listen.rpc");
     let Some(cluster) = of(values, node)? else {
-        let unused = values.text("listen.rpc").filter(|address| *address != "off").zip(why_deaf(values)?);
+        let unused =
+            values.text("listen.rpc").filter(|address| *address != "off").zip(why_no_rpc_listener(values)?);
         return Ok(unused
             .map(|(address, why)| format!("{rpc} {address}: nothing listens there: {why}"))
             .into_iter()

@@ -82,7 +82,7 @@ pub(super) fn user_rules(values: &Values) -> Result<UserRules, Failure> {
     const NAME: &str = "listen.tls_user_rules";
     let rules = values.get(NAME, UserRules::parse)?;
     if is_requested(values, NAME) {
-        check_demand(values, NAME)?;
+        check_auth_enabled(values, NAME)?;
         if values.text("listen.tls_client_ca").is_none() {
             let message = format!("{}: clients show no certificates", values.spoken(NAME));
             return Err(Failure::usage(message).hint("name the authority of those with --tls-client-ca"));
@@ -99,7 +99,7 @@ pub(super) fn lifetime(values: &Values) -> Result<Option<Duration>, Failure> {
     const NAME: &str = "listen.login_lifetime";
     let lifetime = values.get(NAME, parse_lifetime)?;
     if lifetime.is_some() {
-        check_demand(values, NAME)?;
+        check_auth_enabled(values, NAME)?;
     }
     Ok(lifetime)
 }
@@ -109,7 +109,7 @@ fn is_requested(values: &Values, name: &str) -> bool {
     find(name).is_some_and(|key| values.text(key.name) != Some(key.default))
 }
 
-fn check_demand(values: &Values, name: &str) -> Result<(), Failure> {
+fn check_auth_enabled(values: &Values, name: &str) -> Result<(), Failure> {
     if values.get("listen.auth", parse_demand)? != Demand::Off {
         return Ok(());
     }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use ringmain_server::boot::disk::DataDirectory;
 
 /// The files that startup creates in a new data directory before it binds its ports.
-const BEFORE_ANYTHING_IS_STORED: &[&str] = &["lock", ".direct-io-probe"];
+const EARLY_STARTUP_FILES: &[&str] = &["lock", ".direct-io-probe"];
 
 /// The data directory and its ancestors that do not exist yet, deepest first.
 #[derive(Debug)]
@@ -43,8 +43,7 @@ fn remove_unused(data_dir: &Path) -> io::Result<()> {
     let Ok(_lock) = DataDirectory::lock(data_dir) else { return Ok(()) };
     let names = fs::read_dir(data_dir)?.map(|entry| Ok(entry?.file_name()));
     let names = names.collect::<io::Result<Vec<_>>>()?;
-    let is_unused =
-        names.iter().all(|name| BEFORE_ANYTHING_IS_STORED.iter().any(|expected| name == *expected));
+    let is_unused = names.iter().all(|name| EARLY_STARTUP_FILES.iter().any(|expected| name == *expected));
     if is_unused {
         for name in names {
             fs::remove_file(data_dir.join(name))?;
@@ -85,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn what_another_start_uses_is_left_alone() {
+    fn directory_used_by_another_run_is_left_alone() {
         let root = tempfile::tempdir().expect("a directory");
         let data_dir = root.path().join("data");
         let made = MadeDirectories::expect(&data_dir);

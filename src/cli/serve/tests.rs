@@ -40,7 +40,7 @@ fn the_ports_of_shards_follow_the_native_port() {
 }
 
 #[test]
-fn what_nothing_listens_for_is_warned_of_once_each() {
+fn settings_without_a_listener_are_warned_of_once_each() {
     let options = options(&["--kafka", "0.0.0.0:9092", "--http", "0.0.0.0:0", "--native", "0.0.0.0:7092"]);
     let warnings = options.expect("flags of the contract").warnings;
     assert_eq!(warnings.len(), 3, "{warnings:?}");
@@ -52,7 +52,7 @@ fn what_nothing_listens_for_is_warned_of_once_each() {
 }
 
 #[test]
-fn who_demands_logins_is_warned_of_passwords_that_anybody_could_read() {
+fn required_authentication_warns_of_readable_passwords() {
     let warnings = |flags: &[&str]| options(flags).expect("flags of the contract").warnings;
     let wide = ["--native", "0.0.0.0:7092", "--http", "0.0.0.0:0", "--auth", "required"];
     let told = warnings(&wide);
@@ -103,7 +103,7 @@ fn far_more_shards_than_cores_are_refused() {
 }
 
 #[test]
-fn the_ports_of_shards_end_in_time_and_leave_out_the_shared_one() {
+fn shard_ports_stay_in_range_and_skip_the_shared_one() {
     let check = |base: &str, native: &str| {
         options(&["--native-shards", base, "--native", native]).map(|options| options.native_shards)
     };

@@ -176,10 +176,10 @@ impl Guarded {
     /// As [`of`].
     pub(super) fn of(values: &Values) -> Result<Self, Failure> {
         let Some(settings) = of(values)? else { return Ok(Self::default()) };
-        let asks_clients = settings.client_authorities.is_some();
+        let requires_client_certificate = settings.client_authorities.is_some();
         Ok(Self {
-            clients: asks_clients && settings.is_required,
-            kafka_tls: asks_clients,
+            clients: requires_client_certificate && settings.is_required,
+            kafka_tls: requires_client_certificate,
             nodes: settings.node_authorities.is_some() && settings.is_required,
         })
     }

@@ -73,7 +73,7 @@ pub(super) fn run(arguments: &ApplyArguments, format: Format) -> Result<(), Fail
     let outcome = apply(&mut host, &settings).map_err(|error| record_failure(&error, &arguments.record))?;
     let failed = outcome.failed.iter().map(Refused::new).collect();
     print(&Applied { dry_run: false, changes: &outcome.written, failed, by_hand }, format)?;
-    refuse_failed(&outcome.failed, "written")
+    check_no_failed_writes(&outcome.failed, "written")
 }
 
 fn settings_of(fix: &Fix) -> &[Setting] {
@@ -97,7 +97,7 @@ pub(super) fn record_failure(error: &io::Error, record: &std::path::Path) -> Fai
 }
 
 /// Fails if a setting could not be written.
-pub(super) fn refuse_failed(failed: &[(Change, io::Error)], done: &str) -> Result<(), Failure> {
+pub(super) fn check_no_failed_writes(failed: &[(Change, io::Error)], done: &str) -> Result<(), Failure> {
     let Some((change, error)) = failed.first() else { return Ok(()) };
     let others = match failed.len() - 1 {
         0 => String::new(),
@@ -214,12 +214,16 @@ mod tests {
     #[test]
     fn whoever_may_not_write_is_told_who_may() {
         let change = Change { path: "/sys/a".to_owned(), was: "0".to_owned(), now: "1".to_owned() };
-        let refused = |kind: io::ErrorKind| refuse_failed(&[(change.clone(), kind.into())], "written");
+        let refused =
+            |kind: io::ErrorKind| check_no_failed_writes(&[(change.clone(), kind.into())], "written");
         let denied = Failure::failed("tune_failed", "/sys/a could not be written: permission denied");
         assert_eq!(
             refused(io::ErrorKind::PermissionDenied),
             Err(denied.hint("run it as root, as in: sudo ringmain tune …"))
         );
-        assert!(refused(io::ErrorKind::ReadOnlyFilesystem).is_err() && refuse_failed(&[], "written").is_ok());
+        assert!(
+            refused(io::ErrorKind::ReadOnlyFilesystem).is_err()
+                && check_no_failed_writes(&[], "written").is_ok()
+        );
     }
 }

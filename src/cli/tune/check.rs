@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn what_costs_most_comes_first_with_its_fix() {
+    fn costliest_finding_comes_first_with_its_fix() {
         let text = render(&findings(), false);
         let places =
             ["mount_discard /srv: discard\n", "disk_scheduler vda: mq-deadline\n", "FINE\n", "UNKNOWN\n"];
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn what_costs_hardly_any_latency_is_no_reason_to_fail() {
+    fn finding_with_negligible_latency_cost_does_not_fail_the_check() {
         let tunable: Vec<&str> = findings()
             .iter()
             .filter(|finding| is_tunable(finding))

@@ -27,9 +27,9 @@ const BLOCK_BYTES: usize = 4096;
 /// The number of runs per setting. The best one counts, because other activity on the machine can only lower a result.
 const ROUNDS: usize = 2;
 /// The duration of one run of synced writes.
-const WRITES_TURN: Duration = Duration::from_millis(600);
+const WRITES_RUN_TIME: Duration = Duration::from_millis(600);
 /// The duration of one run of the durable echo.
-const ECHO_TURN: Duration = Duration::from_millis(1_000);
+const ECHO_RUN_TIME: Duration = Duration::from_millis(1_000);
 /// The broker's default number of commit groups in flight.
 const GROUPS_IN_FLIGHT_DEFAULT: usize = 4;
 /// The number of simulated single-record producers, whose commit groups should be written promptly.
@@ -37,8 +37,8 @@ const CONNECTIONS: u32 = 32;
 /// Large enough for the deepest queue of the largest commit groups.
 const FILE_BYTES: u64 = 64 << 20;
 
-const TURNS_MS: u128 = WRITES_TURN.as_millis() * (DEPTHS.len() + GROUP_BYTES.len()) as u128
-    + ECHO_TURN.as_millis() * DEPTHS.len() as u128;
+const TURNS_MS: u128 = WRITES_RUN_TIME.as_millis() * (DEPTHS.len() + GROUP_BYTES.len()) as u128
+    + ECHO_RUN_TIME.as_millis() * DEPTHS.len() as u128;
 const _: () =
     assert!(TURNS_MS * ROUNDS as u128 <= 25_000, "with the files that are made it must end within 30 s");
 
@@ -126,7 +126,7 @@ fn measure(directory: &Path) -> Result<Measured, LimitError> {
     let writes = SyncedWrites::prepare(directory, FILE_BYTES)?;
     let write = |block_bytes: usize, depth: usize| {
         progress.show(&format!("synced writes of {} KiB, {depth} in flight", block_bytes >> 10));
-        writes.measure(block_bytes, depth, WRITES_TURN)
+        writes.measure(block_bytes, depth, WRITES_RUN_TIME)
     };
     let megabytes = |report: &StreamReport| report.megabytes_per_second;
     let by_depth = best_of_rounds(DEPTHS, |depth| write(BLOCK_BYTES, depth), megabytes)?;
@@ -149,7 +149,7 @@ fn echo(directory: &Path, groups_in_flight: usize, progress: &Progress) -> Resul
         file_bytes: 8 << 20,
         ..LimitOptions::new(directory.to_owned())
     };
-    let measured = measure_closed_loop(&options, CONNECTIONS, ECHO_TURN)?;
+    let measured = measure_closed_loop(&options, CONNECTIONS, ECHO_RUN_TIME)?;
     let LatencySummary { p50_us, p99_us, .. } = measured.latency;
     Ok(Echo { groups_in_flight, requests_per_second: measured.requests_per_second.round(), p50_us, p99_us })
 }

@@ -10,7 +10,7 @@ use ringmain_tuning::change::{Change, revert};
 use ringmain_tuning::live::{RECORD_DEFAULT, RunningHost};
 use serde::Serialize;
 
-use super::apply::{Refused, record_failure, refuse_failed};
+use super::apply::{Refused, check_no_failed_writes, record_failure};
 use super::spoken;
 
 #[derive(Debug, Args)]
@@ -39,7 +39,7 @@ pub(super) fn run(arguments: &RevertArguments, format: Format) -> Result<(), Fai
         Format::Json => write_document(&reverted)?,
         Format::Text => write_text(&render(&reverted))?,
     }
-    refuse_failed(&outcome.failed, "put back")
+    check_no_failed_writes(&outcome.failed, "put back")
 }
 
 /// The JSON output. Programs parse it, so fields may only be added.

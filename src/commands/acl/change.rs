@@ -5,7 +5,7 @@ use ringmain_access::permissions::{ANY, Acl, CLUSTER, Kind, Operation, USER};
 use ringmain_admin::documents::AclsDocument;
 use ringmain_wire::native::permissions::{AclEntry, AlterAclsRequest};
 
-use super::BrokerForOthers;
+use super::AdminBrokerArguments;
 use crate::common::Format;
 use crate::failure::{EXIT_FAILED, Failure};
 use crate::output::{write_document, write_text};
@@ -47,7 +47,7 @@ pub struct ChangeArguments {
     #[arg(long, value_name = "ADDRESS", default_value = ANY, hide_default_value = true)]
     host: String,
     #[command(flatten)]
-    broker: BrokerForOthers,
+    broker: AdminBrokerArguments,
 }
 
 fn parse_operation(text: &str) -> Result<Operation, String> {

@@ -4,7 +4,7 @@ use clap::Args;
 use ringmain_access::permissions::{Force, USER};
 use ringmain_admin::documents::{AclDocument, AclsDocument};
 
-use super::BrokerForOthers;
+use super::AdminBrokerArguments;
 use crate::common::Format;
 use crate::failure::{Failure, note};
 use crate::output::{Table, write_document, write_text};
@@ -20,7 +20,7 @@ pub struct ListArguments {
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
     #[command(flatten)]
-    broker: BrokerForOthers,
+    broker: AdminBrokerArguments,
 }
 
 /// Prints the ACLs by user, and whether they are enforced.

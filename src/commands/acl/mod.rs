@@ -56,7 +56,7 @@ pub fn run(verb: &AclVerb, format: Format) -> Result<(), Failure> {
 
 /// The connection flags of commands whose `--user` is their subject rather than the caller.
 #[derive(Debug, Args)]
-pub(crate) struct BrokerForOthers {
+pub(crate) struct AdminBrokerArguments {
     /// Native address of the broker, or several separated by commas.
     #[arg(long, env = "RINGMAIN_BROKER", default_value = "127.0.0.1:7092", value_name = "ADDR[,ADDR…]", value_parser = parse_brokers)]
     broker: String,
@@ -73,7 +73,7 @@ pub(crate) struct BrokerForOthers {
     password_file: Option<String>,
 }
 
-impl BrokerForOthers {
+impl AdminBrokerArguments {
     pub(crate) fn broker(&self) -> BrokerArguments {
         let login = LoginArguments { user: self.login.clone(), password_file: self.password_file.clone() };
         BrokerArguments { broker: self.broker.clone(), timeout: self.timeout, tls: self.tls.clone(), login }

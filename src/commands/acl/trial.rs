@@ -4,7 +4,7 @@ use clap::{Args, ValueEnum};
 use ringmain_admin::documents::TrialDocument;
 use ringmain_wire::native::permissions::AlterAclsRequest;
 
-use super::BrokerForOthers;
+use super::AdminBrokerArguments;
 use crate::common::Format;
 use crate::failure::Failure;
 use crate::output::{write_document, write_text};
@@ -20,7 +20,7 @@ pub struct TrialArguments {
     #[arg(value_enum)]
     trial: Trial,
     #[command(flatten)]
-    broker: BrokerForOthers,
+    broker: AdminBrokerArguments,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

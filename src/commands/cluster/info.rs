@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_broker_says_nothing_of_drivers() {
+    fn older_broker_reports_no_drivers() {
         assert!(text(&stats(), None, &[]).contains("node 1, version 0.1.0\n\n"));
     }
 
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn the_nodes_of_a_cluster_stand_above() {
+    fn cluster_nodes_are_printed_first() {
         let node = |node, address: &str, reachable| NodeDescription {
             node: NodeId(node),
             address: address.to_owned(),

@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::load::{LoadArguments, heading, no_load};
 use super::measure::Measured;
 use super::sizing::{Load, NODES_MAX, Share};
-use super::units::{bytes, decimals, hundredths, parse_room, rate, whole};
+use super::units::{bytes, decimals, hundredths, parse_capacity_bytes, rate, whole};
 use crate::common::Format;
 use crate::failure::Failure;
 use crate::output::{Table, write_document, write_text};
@@ -20,7 +20,7 @@ Examples:
   ringmain plan capacity --from-cluster --retention 30d --disk 2TB")]
 pub struct CapacityArguments {
     /// Disk size of each node: shows how full it gets and how many such nodes are needed.
-    #[arg(long, value_name = "SIZE", value_parser = parse_room)]
+    #[arg(long, value_name = "SIZE", value_parser = parse_capacity_bytes)]
     disk: Option<f64>,
     #[command(flatten)]
     load: LoadArguments,

@@ -15,7 +15,7 @@ use super::measure::Measured;
 use super::prices::{Operations, Prices};
 use super::savings::{Bill, Outlook, Saved};
 use super::sizing::{Load, NODES_MAX};
-use super::units::{DAY, between, bytes, decimals, grouped, parse_bytes, parse_room, whole};
+use super::units::{DAY, between, bytes, decimals, grouped, parse_bytes, parse_capacity_bytes, whole};
 use crate::common::Format;
 use crate::failure::{EXIT_FAILED, Failure};
 use crate::number::within;
@@ -38,7 +38,7 @@ pub struct CostArguments {
     #[arg(long, value_name = "FILE")]
     prices: Option<PathBuf>,
     /// Disk size of each node [default: what the load needs].
-    #[arg(long, value_name = "SIZE", value_parser = parse_room)]
+    #[arg(long, value_name = "SIZE", value_parser = parse_capacity_bytes)]
     disk: Option<f64>,
     /// Provisioned IOPS of each node [default: from the prices].
     #[arg(long, value_name = "N", value_parser = between(0.0, 1e7))]

@@ -8,7 +8,9 @@ use ringmain_wire::plural::counted;
 use super::forecast::DiskOutlook;
 use super::measure::{Measured, measure};
 use super::sizing::{Load, NODES_MAX};
-use super::units::{DAY, GIB, between, bytes, decimals, grouped, parse_rate, parse_room, rate, span};
+use super::units::{
+    DAY, GIB, between, bytes, decimals, grouped, parse_capacity_bytes, parse_rate, rate, span,
+};
 use crate::common::{BrokerArguments, Format};
 use crate::failure::{Failure, note};
 use crate::number::within;
@@ -48,7 +50,7 @@ pub(super) struct LoadArguments {
     #[arg(long, value_name = "N", value_parser = within(1..=4096_u32))]
     shards: Option<u32>,
     /// Size of each shard's log, as given to `serve` [default: 1GiB].
-    #[arg(long, value_name = "SIZE", value_parser = parse_room)]
+    #[arg(long, value_name = "SIZE", value_parser = parse_capacity_bytes)]
     log_size: Option<f64>,
     /// Measure the load of a running cluster; other flags override the measurements.
     #[arg(long)]
@@ -98,12 +100,12 @@ impl LoadArguments {
             self.from_cluster.then(|| measure(&self.broker, length, RETENTION_DEFAULT_SECONDS, format));
         let measured = measured.transpose()?;
         if let Some(measured) = &measured {
-            self.tell_gaps(measured, format);
+            self.report_measurement_gaps(measured, format);
         }
         Ok(Some((self.load(measured.as_ref())?, measured)))
     }
 
-    fn tell_gaps(&self, measured: &Measured, format: Format) {
+    fn report_measurement_gaps(&self, measured: &Measured, format: Format) {
         if measured.sent_bytes_per_second == 0 && self.write.is_none() {
             note(
                 format,

@@ -26,7 +26,7 @@ pub(super) fn parse_bytes(text: &str) -> Result<f64, String> {
 ///
 /// # Errors
 /// Returns a description of the expected format.
-pub(super) fn parse_room(text: &str) -> Result<f64, String> {
+pub(super) fn parse_capacity_bytes(text: &str) -> Result<f64, String> {
     let bytes = parse_bytes(text)?;
     if bytes < 1e6 { Err("expected 1MB or more, with a unit, as in 20TB".to_owned()) } else { Ok(bytes) }
 }
@@ -108,7 +108,7 @@ mod tests {
         {
             assert!(parse_rate(wrong).is_err(), "{wrong:?}");
         }
-        assert!(parse_room("20").is_err() && parse_bytes("1001PB").is_err());
+        assert!(parse_capacity_bytes("20").is_err() && parse_bytes("1001PB").is_err());
         assert!(between(1.0, 9.0)("inf").is_err() && between(1.0, 9.0)("0.5").is_err());
     }
 

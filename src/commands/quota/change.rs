@@ -6,7 +6,7 @@ use ringmain_wire::native::quotas::QuotaEntry;
 
 use super::Whom;
 use super::list::print;
-use crate::acl::BrokerForOthers;
+use crate::acl::AdminBrokerArguments;
 use crate::common::Format;
 use crate::failure::{EXIT_FAILED, Failure};
 use crate::output::write_text;
@@ -43,7 +43,7 @@ pub struct SetArguments {
     #[arg(long, value_name = "NUMBER", conflicts_with = "ip")]
     request_percentage: Option<f64>,
     #[command(flatten)]
-    broker: BrokerForOthers,
+    broker: AdminBrokerArguments,
 }
 
 #[derive(Debug, Args)]
@@ -68,7 +68,7 @@ pub struct RemoveArguments {
     #[arg(long, conflicts_with = "ip")]
     request_percentage: bool,
     #[command(flatten)]
-    broker: BrokerForOthers,
+    broker: AdminBrokerArguments,
 }
 
 #[expect(clippy::cast_precision_loss, reason = "exact up to 8 PiB a second")]

@@ -6,7 +6,7 @@ use ringmain_admin::documents::{QuotaDocument, QuotasDocument};
 use ringmain_wire::native::quotas::QuotaEntry;
 
 use super::Whom;
-use crate::acl::BrokerForOthers;
+use crate::acl::AdminBrokerArguments;
 use crate::common::Format;
 use crate::failure::Failure;
 use crate::output::{Table, write_document, write_text};
@@ -21,7 +21,7 @@ pub struct ListArguments {
     #[command(flatten)]
     whom: Whom,
     #[command(flatten)]
-    broker: BrokerForOthers,
+    broker: AdminBrokerArguments,
 }
 
 /// Prints all quotas, or those that match the given entity.

@@ -18,7 +18,7 @@ use crate::output::{Table, write_document, write_text};
 use crate::session::{if_known, with_client};
 
 /// The number of partitions whose offsets are requested concurrently.
-const QUESTIONS_MAX: usize = 64;
+const CONCURRENT_QUERIES_MAX: usize = 64;
 /// The reason shown for the missing offsets of a leaderless partition.
 const NO_LEADER: &str = "it has no leader; see `cluster health`";
 
@@ -78,7 +78,7 @@ fn no_leader() -> ClientError {
 /// Requests the offsets of all partitions except those in `but`.
 async fn request_ends(client: &Client, topic: &TopicDescription, but: &BTreeSet<PartitionIndex>) -> Ends {
     let mut ends = Ends::new();
-    for partitions in topic.partitions.chunks(QUESTIONS_MAX) {
+    for partitions in topic.partitions.chunks(CONCURRENT_QUERIES_MAX) {
         let mut requests = JoinSet::new();
         for partition in partitions.iter().filter(|partition| !but.contains(&partition.index)) {
             let (client, name, index) = (client.clone(), topic.name.clone(), partition.index);

@@ -13,7 +13,7 @@ use super::{Answer, GroupError, Topics};
 /// The number of records applied in one chunk.
 const RECORDS_AT_ONCE: usize = 256;
 /// The number of records whose application counts as one step.
-const RECORDS_A_STEP: usize = 2;
+const RECORDS_PER_STEP: usize = 2;
 
 impl Coordinator {
     /// Applies completed appends in log order. Of a large append only the first chunk is applied; the rest follows when there is time.
@@ -22,9 +22,9 @@ impl Coordinator {
     }
 
     /// Continues applying a large append, then handles the requests that have waited for it.
-    pub(super) fn go_on_settling(&mut self, now: Now, topics: &dyn Topics, left: &mut Allowance) {
+    pub(super) fn continue_applying_append(&mut self, now: Now, topics: &dyn Topics, left: &mut Allowance) {
         while left.is_left() && self.out.journal.is_settling() {
-            left.spend(RECORDS_AT_ONCE / RECORDS_A_STEP);
+            left.spend(RECORDS_AT_ONCE / RECORDS_PER_STEP);
             self.flush_next(now);
         }
         if !self.out.journal.is_settling() {
@@ -48,7 +48,7 @@ impl Coordinator {
             records.clear();
         }
         if may_be_stored {
-            records.iter().filter_map(Record::offset_place).for_each(|key| self.doubt(now, key));
+            records.iter().filter_map(Record::group_offset_key).for_each(|key| self.doubt(now, key));
         }
         match &result {
             Ok(()) => self.apply_all(now, records),

@@ -17,9 +17,9 @@ use super::{
 };
 
 /// The number of offsets validated in one chunk.
-pub(super) const OFFSETS_AT_ONCE: usize = 256;
+pub(super) const OFFSETS_PER_CHUNK: usize = 256;
 /// The number of offsets whose validation counts as one step.
-const OFFSETS_A_STEP: usize = 2;
+const OFFSETS_PER_STEP: usize = 2;
 
 /// An offset commit in progress.
 #[derive(Debug)]
@@ -80,7 +80,7 @@ impl Coordinator {
         }
         let mut commit = Commit::new(now, ticket, commit);
         commit.entry.transaction = transaction;
-        self.look_at_offsets(now, &mut commit, topics);
+        self.validate_offset_chunk(now, &mut commit, topics);
         if commit.offsets.len() > 0 {
             self.commits.push_back(commit);
         } else if let Err(error) = self.finish_commit(now, commit) {
@@ -89,10 +89,10 @@ impl Coordinator {
     }
 
     /// Validates the next chunk of the next large commit.
-    pub(super) fn go_on_with_commit(&mut self, now: Now, topics: &dyn Topics, left: &mut Allowance) {
+    pub(super) fn continue_commit(&mut self, now: Now, topics: &dyn Topics, left: &mut Allowance) {
         let Some(mut commit) = self.commits.pop_front() else { return };
-        left.spend(OFFSETS_AT_ONCE / OFFSETS_A_STEP);
-        self.look_at_offsets(now, &mut commit, topics);
+        left.spend(OFFSETS_PER_CHUNK / OFFSETS_PER_STEP);
+        self.validate_offset_chunk(now, &mut commit, topics);
         if commit.offsets.len() > 0 {
             self.commits.push_back(commit);
             return;
@@ -131,10 +131,10 @@ impl Coordinator {
     }
 
     /// Validates the next chunk of offsets against the current state.
-    fn look_at_offsets(&self, now: Now, commit: &mut Commit, topics: &dyn Topics) {
+    fn validate_offset_chunk(&self, now: Now, commit: &mut Commit, topics: &dyn Topics) {
         let (nothing, group) = (Offsets::default(), self.groups.get(&commit.group));
         let held = group.map_or(&nothing, |group| &group.offsets);
-        for offset in commit.offsets.by_ref().take(OFFSETS_AT_ONCE) {
+        for offset in commit.offsets.by_ref().take(OFFSETS_PER_CHUNK) {
             let (last, found) = &mut commit.last;
             if found.is_none() || *last != offset.topic {
                 *found = topics.find(&offset.topic);

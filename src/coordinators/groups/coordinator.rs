@@ -19,7 +19,7 @@ use super::record::Record;
 use super::retention::{PendingChange, Sweep};
 use super::timers::Timer;
 use super::topic_log::TopicLog;
-use super::uncertain_offsets::OffsetPlace;
+use super::uncertain_offsets::GroupOffsetKey;
 use super::walks::{News, Readers, Walk};
 use super::work::Busy;
 use super::{
@@ -43,7 +43,7 @@ pub struct Coordinator {
     pub(super) sweep: Sweep,
     pub(super) topic_changes: Vec<PendingChange>,
     /// Offsets whose value in the log may differ from the one in memory.
-    pub(super) doubts: BTreeSet<OffsetPlace>,
+    pub(super) doubts: BTreeSet<GroupOffsetKey>,
     pub(super) pending: Pending,
     /// Groups whose leader may not notice when a topic gains partitions.
     may_miss_growth: BTreeSet<Name>,
@@ -268,7 +268,7 @@ impl Coordinator {
                         self.begin_walk(now, News::Change(change));
                     }
                 }
-                Timer::Doubts => self.settle_doubts(now),
+                Timer::Doubts => self.rewrite_uncertain_offsets(now),
             }
         }
         self.is_late = self.out.timers.next().is_some_and(|next| next <= now.mono);
@@ -389,8 +389,8 @@ impl Coordinator {
             None => true,
         };
         let name = Name::from(delete.group);
-        let in_flight = self.out.journal.unsettled_of(&name).filter_map(Record::offset_place);
-        let in_flight: BTreeSet<OffsetPlace> = in_flight.chain(self.pending.of(&name).cloned()).collect();
+        let in_flight = self.out.journal.unsettled_of(&name).filter_map(Record::group_offset_key);
+        let in_flight: BTreeSet<GroupOffsetKey> = in_flight.chain(self.pending.of(&name).cloned()).collect();
         let mut records = Vec::new();
         let results = delete.partitions.into_iter().map(|(topic, partition)| {
             if is_read(&topic) {
@@ -432,7 +432,7 @@ impl Coordinator {
     pub(super) fn partitions(&self, name: &Name) -> BTreeSet<(String, PartitionIndex)> {
         let held = self.groups.get(name).into_iter().flat_map(|group| group.offsets.iter());
         let held = held.map(|(topic, partition, _)| (topic.to_owned(), partition));
-        let in_flight = self.out.journal.unsettled_of(name).filter_map(Record::offset_place);
+        let in_flight = self.out.journal.unsettled_of(name).filter_map(Record::group_offset_key);
         let in_flight = in_flight.chain(self.pending.of(name).cloned());
         held.chain(in_flight.map(|(_, topic, partition)| (topic, partition))).collect()
     }

@@ -152,7 +152,7 @@ impl Group {
     /// Handles a heartbeat of a classic protocol member.
     pub(super) fn heartbeat(&mut self, cx: &mut Context<'_>, from: &Caller) -> Result<(), GroupError> {
         match &mut self.consumers {
-            Some(consumers) => consumers.hear_classic(cx, from),
+            Some(consumers) => consumers.handle_classic_heartbeat(cx, from),
             None => self.membership.heartbeat(cx, from),
         }
     }
@@ -174,7 +174,7 @@ impl Group {
 
     /// Converts the group to the consumer protocol, if necessary, for a member of that protocol. The coordinator then also assigns for the
     /// existing classic members. Returns an error if those cannot be converted or leave no place for the new member.
-    pub(super) fn take_consumers(
+    pub(super) fn convert_to_consumer_protocol(
         &mut self,
         cx: &mut Context<'_>,
         topics: &dyn Topics,
@@ -212,7 +212,12 @@ impl Group {
     }
 
     /// Converts the group back to the classic protocol if no consumer protocol member is left.
-    pub(super) fn take_classic(&mut self, cx: &mut Context<'_>, topics: &dyn Topics, name: &str) {
+    pub(super) fn convert_to_classic_protocol(
+        &mut self,
+        cx: &mut Context<'_>,
+        topics: &dyn Topics,
+        name: &str,
+    ) {
         if let Some(mut consumers) = self.consumers.take_if(|consumers| consumers.is_left()) {
             let generation = consumers.hand_over(cx, topics, self.membership.generation());
             self.membership = Membership::restore(Name::from(name), generation, cx);

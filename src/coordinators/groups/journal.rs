@@ -12,7 +12,7 @@ use ringmain_wire::ids::TimestampMs;
 
 use super::record::{Record, TOPIC_ID_HEADER};
 use super::retention::PendingChange;
-use super::uncertain_offsets::OffsetPlace;
+use super::uncertain_offsets::GroupOffsetKey;
 use super::{ConsumerHeard, Enrolment, FetchOffsets, GroupError, Joined, Name, Ticket};
 
 /// The sequence number of a coordinator's append.
@@ -62,7 +62,7 @@ pub(super) enum Then {
     /// Complete a topic change. If the append fails, the change is logged again later.
     Topic(PendingChange),
     /// Complete the rewrite of an uncertain offset, which supersedes any other value in the log. If the append fails, it is retried later.
-    Restated(OffsetPlace),
+    Restated(GroupOffsetKey),
 }
 
 /// The number of failed appends at the time when an action was queued behind all appends in flight.

@@ -21,7 +21,7 @@ impl Coordinator {
         self.check_join(&join)?;
         let name = join.group.clone();
         let beat = self.with_any_group(now, &name, |group, cx| {
-            group.take_classic(cx, topics, &name);
+            group.convert_to_classic_protocol(cx, topics, &name);
             match &group.consumers {
                 Some(consumers) => Some(consumers.translate(cx, topics, join)),
                 None => {
@@ -72,7 +72,7 @@ impl Coordinator {
                 // The classic protocol members have continued without this member. It can rejoin them.
                 return Err(GroupError::UnknownMember);
             }
-            group.take_consumers(cx, topics, &beat)?.heartbeat(cx, topics, beat, waiter)
+            group.convert_to_consumer_protocol(cx, topics, &beat)?.heartbeat(cx, topics, beat, waiter)
         })?;
         if heard.is_none() {
             self.busy.insert(name.as_str().into());

@@ -11,21 +11,21 @@ use ringmain_wire::ids::{PartitionIndex, ProducerId};
 
 use super::coordinator::Coordinator;
 use super::record::Record;
-use super::uncertain_offsets::OffsetPlace;
+use super::uncertain_offsets::GroupOffsetKey;
 use super::{Committed, Enrolment, Name, TopicOffsets};
 
 /// Logged offsets of transactions that have no marker in the log yet.
 #[derive(Debug, Default)]
 pub(super) struct Pending {
     /// The pending values of each offset, in log order.
-    places: BTreeMap<OffsetPlace, Vec<(ProducerId, Committed)>>,
+    places: BTreeMap<GroupOffsetKey, Vec<(ProducerId, Committed)>>,
     producers: BTreeMap<ProducerId, OfProducer>,
     bytes: usize,
 }
 
 #[derive(Debug, Default)]
 struct OfProducer {
-    places: BTreeSet<OffsetPlace>,
+    places: BTreeSet<GroupOffsetKey>,
     bytes: usize,
     /// The position at which the transaction coordinator added these offsets to the transaction. Unknown for offsets from before this
     /// coordinator started.
@@ -41,7 +41,9 @@ impl Pending {
         if producer.is_none() && self.places.is_empty() {
             return;
         }
-        let (Some(key), Record::Offset { committed, .. }) = (record.offset_place(), record) else { return };
+        let (Some(key), Record::Offset { committed, .. }) = (record.group_offset_key(), record) else {
+            return;
+        };
         let Some((producer, committed)) = producer.zip(committed.clone()) else {
             self.places.remove(&key);
             return;
@@ -62,7 +64,7 @@ impl Pending {
         let OfProducer { places: offset_keys, bytes, .. } =
             self.producers.remove(&producer).unwrap_or_default();
         self.bytes -= bytes;
-        let ended = |key: OffsetPlace| {
+        let ended = |key: GroupOffsetKey| {
             let waiting = self.places.get_mut(&key)?;
             let at = waiting.iter().position(|(other, _)| *other == producer)?;
             let (_, committed) = waiting.remove(at);
@@ -86,12 +88,12 @@ impl Pending {
         self.bytes
     }
 
-    pub(super) fn has(&self, key: &OffsetPlace) -> bool {
+    pub(super) fn has(&self, key: &GroupOffsetKey) -> bool {
         self.places.contains_key(key)
     }
 
     /// Returns the keys of a group's pending offsets.
-    pub(super) fn of(&self, group: &Name) -> impl Iterator<Item = &OffsetPlace> {
+    pub(super) fn of(&self, group: &Name) -> impl Iterator<Item = &GroupOffsetKey> {
         let first = (group.clone(), String::new(), PartitionIndex(0));
         self.places.range(first..).map(|(key, _)| key).take_while(move |(of, ..)| of == group)
     }
@@ -102,7 +104,7 @@ impl Pending {
     }
 
     /// Returns the latest pending offset for each group and partition.
-    pub(super) fn last(&self) -> impl Iterator<Item = (&OffsetPlace, &Committed)> {
+    pub(super) fn last(&self) -> impl Iterator<Item = (&GroupOffsetKey, &Committed)> {
         self.places.iter().filter_map(|(key, waiting)| Some((key, &waiting.last()?.1)))
     }
 }
@@ -124,7 +126,8 @@ impl Coordinator {
         let group = Name::from(group);
         let in_flight =
             self.out.journal.unsettled_in_transactions().filter(|record| *record.group() == group);
-        let offset_keys = in_flight.filter_map(Record::offset_place).chain(self.pending.of(&group).cloned());
+        let offset_keys =
+            in_flight.filter_map(Record::group_offset_key).chain(self.pending.of(&group).cloned());
         let mut unstable: BTreeMap<String, BTreeSet<PartitionIndex>> = BTreeMap::new();
         for (_, topic, partition) in offset_keys {
             unstable.entry(topic).or_default().insert(partition);

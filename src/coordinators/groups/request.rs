@@ -10,7 +10,7 @@ use ringmain_wire::batch::{CoordinatorPosition, Marker};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TimestampMs, TopicId};
 use ringmain_wire::native::transactions::Incarnation;
 
-use super::commits::OFFSETS_AT_ONCE;
+use super::commits::OFFSETS_PER_CHUNK;
 use super::membership::{MemberStep, Rebalance};
 use super::{ConsumerGroupDescription, GroupError, GroupState, GroupType, Name};
 
@@ -100,7 +100,7 @@ impl Request {
     pub fn steps(&self) -> usize {
         match self {
             Self::Commit(commit) | Self::CommitInTransaction(_, commit) => {
-                10 + 4 * commit.offsets.len().min(OFFSETS_AT_ONCE)
+                10 + 4 * commit.offsets.len().min(OFFSETS_PER_CHUNK)
             }
             Self::FetchOffsets(FetchOffsets { topics: Some(topics), .. }) => {
                 10 + topics.iter().map(|(_, partitions)| partitions.len()).sum::<usize>()

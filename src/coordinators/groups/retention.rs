@@ -14,21 +14,21 @@ use super::group::Group;
 use super::journal::Then;
 use super::record::Record;
 use super::timers::Timer;
-use super::uncertain_offsets::OffsetPlace;
+use super::uncertain_offsets::GroupOffsetKey;
 use super::walks::News;
 use super::{Committed, FetchOffsets, Name, TopicChange, Topics};
 
 /// The number of offsets scanned in one chunk. The shard's other work runs between chunks.
-const OFFSETS_AT_ONCE: usize = 1_000;
+const OFFSETS_PER_CHUNK: usize = 1_000;
 /// The pause between two chunks.
 const PAUSE: Duration = Duration::from_millis(5);
 /// The clock skew tolerated between nodes when an offset has no topic id. Keeping an offset of a deleted topic would make consumers of its
 /// successor skip records.
-const CLOCKS_OFF_MS_MAX: i64 = 10_000;
+const OFFSET_CLOCK_SKEW_MS_MAX: i64 = 10_000;
 /// The delay before retrying a failed append.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How many times per retention period an offset that is in use is renewed in the log.
-const USES_KEPT: i64 = 8;
+const RENEWALS_PER_RETENTION: i64 = 8;
 
 /// A pass over all groups that looks for expired offsets.
 #[derive(Debug, Default)]
@@ -67,7 +67,7 @@ impl Coordinator {
                 }
             }
             scanned += 1 + group.offsets.iter().count();
-            if scanned >= OFFSETS_AT_ONCE {
+            if scanned >= OFFSETS_PER_CHUNK {
                 self.sweep.last = Some(name.clone());
                 break;
             }
@@ -89,7 +89,7 @@ impl Coordinator {
         let retention_ms = i64::try_from(self.settings.offsets_retention.as_millis()).unwrap_or(i64::MAX);
         let is_old = |committed: &Committed| {
             let age_ms = now.wall.get().saturating_sub(committed.at.get());
-            committed.expires.is_none() && age_ms >= retention_ms / USES_KEPT
+            committed.expires.is_none() && age_ms >= retention_ms / RENEWALS_PER_RETENTION
         };
         // Do not renew an offset of a different topic with this name. An offset without a topic id, as earlier versions wrote them, belongs
         // to the current topic, because those known to belong to others have been deleted by now.
@@ -100,7 +100,7 @@ impl Coordinator {
         };
         let requested =
             requested.iter().flat_map(|(topic, partitions)| partitions.iter().map(move |&it| (topic, it)));
-        let mut used: BTreeMap<OffsetPlace, Committed> = BTreeMap::new();
+        let mut used: BTreeMap<GroupOffsetKey, Committed> = BTreeMap::new();
         for (topic, partition) in requested {
             let committed = group.offsets.get(topic, partition).filter(|held| is_old(held));
             if let Some(committed) = committed
@@ -114,7 +114,7 @@ impl Coordinator {
             return;
         }
         // A renewal would undo a commit in progress.
-        let in_flight = self.out.journal.unsettled_of(&fetch.group).filter_map(Record::offset_place);
+        let in_flight = self.out.journal.unsettled_of(&fetch.group).filter_map(Record::group_offset_key);
         in_flight.for_each(|key| drop(used.remove(&key)));
         used.retain(|key, _| !self.pending.has(key));
         let renew = |((group, topic, partition), committed)| {
@@ -180,7 +180,7 @@ impl PendingChange {
         // A coordinator that learns of the deletion late may already have accepted offsets for the next topic of that name.
         let at = match &change {
             TopicChange::Deleted { at: Some(at), .. } => {
-                now.wall.min(TimestampMs(at.get().saturating_add(CLOCKS_OFF_MS_MAX)))
+                now.wall.min(TimestampMs(at.get().saturating_add(OFFSET_CLOCK_SKEW_MS_MAX)))
             }
             _ => now.wall,
         };

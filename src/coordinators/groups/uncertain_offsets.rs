@@ -17,22 +17,22 @@ use super::record::Record;
 use super::timers::Timer;
 
 /// Identifies an offset, committed or not, by group, topic and partition.
-pub(super) type OffsetPlace = (Name, String, PartitionIndex);
+pub(super) type GroupOffsetKey = (Name, String, PartitionIndex);
 
 /// The delay before writing again to a log that was too slow.
 const AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 impl Coordinator {
     /// Marks an offset whose value in the log may differ from the one reported to members.
-    pub(super) fn doubt(&mut self, now: Now, key: OffsetPlace) {
+    pub(super) fn doubt(&mut self, now: Now, key: GroupOffsetKey) {
         self.doubts.insert(key);
         self.out.timers.set_once(Timer::Doubts, now.mono + AGAIN_AFTER);
     }
 
     /// Logs the reported value of every offset that is marked as uncertain.
-    pub(super) fn settle_doubts(&mut self, now: Now) {
-        let in_flight = self.out.journal.unsettled().filter_map(Record::offset_place);
-        let in_flight: BTreeSet<OffsetPlace> = in_flight.collect();
+    pub(super) fn rewrite_uncertain_offsets(&mut self, now: Now) {
+        let in_flight = self.out.journal.unsettled().filter_map(Record::group_offset_key);
+        let in_flight: BTreeSet<GroupOffsetKey> = in_flight.collect();
         for key in core::mem::take(&mut self.doubts) {
             if in_flight.contains(&key) || self.pending.has(&key) {
                 // The record would follow the newer, unfinished commit and undo it.

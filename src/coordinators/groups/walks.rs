@@ -19,11 +19,11 @@ use super::retention::PendingChange;
 use super::{Committed, Name, TopicChange, Topics};
 
 /// The number of groups processed between checks of the allowance.
-const GROUPS_AT_ONCE: usize = 64;
+const GROUPS_PER_CHUNK: usize = 64;
 /// The maximum number of offsets in those groups, unless a single group has more.
-const OFFSETS_AT_ONCE: usize = 500;
+const OFFSETS_PER_CHUNK: usize = 500;
 /// The number of in-flight records whose scan counts as one step.
-const RECORDS_A_STEP: usize = 64;
+const RECORDS_PER_STEP: usize = 64;
 
 /// For each topic name: the ids of the deleted topics and the time of the last deletion.
 pub(super) type Deletions = BTreeMap<String, (Vec<TopicId>, TimestampMs)>;
@@ -100,12 +100,12 @@ impl Coordinator {
         };
         let mut offsets = 0;
         let has_room = |name: &&Name| {
-            let has_room = offsets < OFFSETS_AT_ONCE;
+            let has_room = offsets < OFFSETS_PER_CHUNK;
             offsets += self.groups.get(*name).map_or(0, affected_offsets);
             has_room
         };
         groups.truncate(groups.iter().take_while(has_room).count());
-        left.spend(1 + groups.len() + offsets / 2 + self.out.journal.unsettled_count() / RECORDS_A_STEP);
+        left.spend(1 + groups.len() + offsets / 2 + self.out.journal.unsettled_count() / RECORDS_PER_STEP);
         if let Some(last) = groups.last() {
             self.lead(now, &groups, &news, Some(topics));
             self.walks.push_front(Walk { last: Some(last.clone()), news });
@@ -133,16 +133,16 @@ impl Coordinator {
         {
             let readers = self.readers.0.get(topic).into_iter();
             let readers = readers.flat_map(|groups| groups.range::<Name, _>(behind));
-            return readers.take(GROUPS_AT_ONCE).cloned().collect();
+            return readers.take(GROUPS_PER_CHUNK).cloned().collect();
         }
         if let News::Growth { groups, .. } = news {
             let begin = last.map_or(0, |last| groups.partition_point(|name| name <= last));
-            return groups[begin..].iter().take(GROUPS_AT_ONCE).cloned().collect();
+            return groups[begin..].iter().take(GROUPS_PER_CHUNK).cloned().collect();
         }
         // A group may have only offsets that are pending in a transaction.
         let waiting = self.pending.last().map(|((name, ..), _)| name).filter(|name| last < Some(*name));
-        let held = self.groups.range::<Name, _>(behind).take(GROUPS_AT_ONCE).map(|(name, _)| name);
-        held.chain(waiting).collect::<BTreeSet<&Name>>().into_iter().take(GROUPS_AT_ONCE).cloned().collect()
+        let held = self.groups.range::<Name, _>(behind).take(GROUPS_PER_CHUNK).map(|(name, _)| name);
+        held.chain(waiting).collect::<BTreeSet<&Name>>().into_iter().take(GROUPS_PER_CHUNK).cloned().collect()
     }
 
     /// Logs the records that result from an event for these groups.

@@ -47,13 +47,13 @@ impl Coordinator {
 
     /// Continues long-running work as far as the allowance permits. `topics` is as for [`handle`](Self::handle).
     pub fn work(&mut self, now: Now, topics: &dyn Topics, left: &mut Allowance) {
-        self.go_on_settling(now, topics, left);
+        self.continue_applying_append(now, topics, left);
         while left.is_left() && self.is_late {
             left.spend(EXPIRY_STEPS);
             self.handle_time(now);
         }
         while left.is_left() && !(self.commits.is_empty() && self.walks.is_empty()) {
-            self.go_on_with_commit(now, topics, left);
+            self.continue_commit(now, topics, left);
             self.walk(now, topics, left);
         }
         while left.is_left()
@@ -67,7 +67,7 @@ impl Coordinator {
             match next.flatten() {
                 Some(Next::AtOnce) => self.busy.insert(name),
                 Some(Next::At(time)) => self.out.timers.set(Timer::Round { group: name }, time),
-                Some(Next::WhenHeard) | None => {}
+                Some(Next::OnNextHeartbeat) | None => {}
             }
             self.tell(now, heard);
         }

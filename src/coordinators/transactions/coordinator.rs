@@ -11,7 +11,7 @@ use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::{BatchBuilder, BatchError, Codec, CoordinatorPosition, Marker, RecordReader};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 use ringmain_wire::native::transactions::{TransactionDescription, TransactionErrorCode as Code};
-use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionWish as Wish};
+use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Wish};
 
 use super::rules::{self, NewId, PARTITIONS_MAX, TOPICS_MAX, Verdict};
 use super::transaction::{State, Transaction};
@@ -32,7 +32,7 @@ const ID_BYTES: usize = 400;
 /// Records accumulate up to this many bytes per batch.
 const BATCH_BYTES: usize = 256 << 10;
 /// The number of ids processed at a time.
-const IDS_AT_ONCE: usize = 256;
+const IDS_PER_CHUNK: usize = 256;
 
 /// Identifies a request until it gets its response.
 pub(super) type Ticket = u64;
@@ -323,7 +323,7 @@ impl Coordinator {
 
     /// Processes some of the ids that have work to do.
     pub fn work(&mut self, now: Now, new_id: NewId<'_>) {
-        for _ in 0..IDS_AT_ONCE {
+        for _ in 0..IDS_PER_CHUNK {
             let due = self.timers.first().filter(|(at, _)| *at <= now.mono).map(|(_, id)| id.clone());
             let Some(id) = self.touched.pop_first().or(due) else { break };
             let Some(mut entry) = self.ids.remove(&id) else { continue };

@@ -6,7 +6,7 @@ use ringmain_wire::ids::{ProducerEpoch, ProducerId, TimestampMs};
 use ringmain_wire::native::transactions::{
     AbortTarget, Incarnation, TransactionErrorCode as Code, TransactionTopic,
 };
-use ringmain_wire::peer::TransactionWish as Wish;
+use ringmain_wire::peer::TransactionalIdAction as Wish;
 
 use super::transaction::{State, Transaction};
 

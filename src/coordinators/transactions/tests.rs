@@ -10,7 +10,7 @@ use ringmain_wire::ids::{
 use ringmain_wire::native::transactions::{
     AbortTarget, Incarnation, TransactionErrorCode as Code, TransactionTopic,
 };
-use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionWish as Wish};
+use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Wish};
 
 use super::coordinator::{Coordinator, Delivery};
 use super::rules;
@@ -160,7 +160,7 @@ fn next(holder: Incarnation) -> Incarnation {
 }
 
 #[test]
-fn ids_lie_where_kafka_has_them() {
+fn ids_map_to_the_same_partitions_as_in_kafka() {
     // The hashes of Java: 97, and -2^31 for the second; the third one's is negative.
     assert_eq!(["a", "polygenelubricants", "payments-10"].map(|id| partition_of(id, 50)), [47, 0, 41]);
 }
@@ -227,7 +227,7 @@ fn a_time_out_counts_from_the_logged_start_and_its_producer_can_abort_and_go_on(
 }
 
 #[test]
-fn who_takes_an_id_over_aborts_and_fences_whoever_had_it() {
+fn taking_over_an_id_aborts_and_fences_the_previous_producer() {
     let (mut world, zombie) = World::ongoing();
     let holder = world.holder(INIT);
     assert!(
@@ -257,7 +257,7 @@ fn nothing_else_is_decided_while_the_log_may_have_an_outcome() {
 }
 
 #[test]
-fn partitions_that_are_enrolled_at_once_take_one_record() {
+fn partitions_added_together_take_one_record() {
     let mut world = World::new();
     let holder = world.holder(INIT);
     (0..9).for_each(|index| world.coordinator.handle(world.now, 0, ID, enrol(holder, index, false)));
@@ -280,7 +280,7 @@ fn a_transaction_takes_no_more_topics_than_a_record_holds() {
 }
 
 #[test]
-fn behind_the_last_epoch_comes_another_producer_id() {
+fn epoch_exhaustion_allocates_a_new_producer_id() {
     let last = Incarnation { producer: ProducerId(77), epoch: ProducerEpoch(i16::MAX - 1) };
     for ends in [true, false] {
         let mut world = World::new();

@@ -43,7 +43,7 @@ async fn log_in(
     let origin = request.headers().get(ORIGIN).and_then(|origin| origin.to_str().ok());
     let is_encrypted = sender.is_encrypted || origin.is_some_and(|origin| origin.starts_with("https://"));
     let login: Basic = command(request).await?;
-    let slot = Slot::new(Some(app.logins.check(&app.porter, &sender, &login).await?).into());
+    let slot = Slot::new(Some(app.logins.check(&app.auth_caller, &sender, &login).await?).into());
     let cookie = app.logins.sessions.begin(now(), login.user.as_str().into(), slot, is_encrypted);
     Ok(([(SET_COOKIE, cookie)], json(&json!({ "user": login.user }))).into_response())
 }

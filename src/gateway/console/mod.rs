@@ -48,7 +48,7 @@ pub(super) fn router() -> Router<Arc<App>> {
 }
 
 /// Returns whether the request is allowed without a login: the console's files and the login endpoint.
-pub(super) fn is_for_anybody(request: &Request) -> bool {
+pub(super) fn is_public_route(request: &Request) -> bool {
     let path = request.uri().path();
     FILES.iter().any(|file| file.0 == path)
         || path == login::PATH && [Method::POST, Method::DELETE].contains(request.method())
@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pages_load_what_there_is_and_nothing_from_elsewhere() {
+    fn pages_load_only_existing_local_assets() {
         for File(path, _, text) in FILES {
             // The namespace of SVG is a name, and loads nothing.
             let elsewhere = text.replace("http://www.w3.org/2000/svg", "").contains("://");

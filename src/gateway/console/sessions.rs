@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cookie_stands_for_a_login_until_that_is_over() {
+    fn cookie_is_valid_until_its_session_ends() {
         let (sessions, now) = (Sessions::new(&ImpersonationAuth::new([7; 32])), now());
         let cookie = sessions.begin(now, "ann".into(), Slot::default(), true);
         assert!(cookie.ends_with("; HttpOnly; SameSite=Strict; Secure"), "{cookie}");
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn of_too_many_logins_the_oldest_go() {
+    fn oldest_sessions_are_evicted_at_the_limit() {
         let (sessions, began) = (Sessions::new(&ImpersonationAuth::new([7; 32])), now());
         let first = begin(&sessions, began, "first");
         let second = begin(&sessions, began + Duration::from_secs(1), "second");
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn who_logs_in_over_and_over_logs_only_himself_out() {
+    fn repeated_logins_evict_only_the_same_users_sessions() {
         let (sessions, began) = (Sessions::new(&ImpersonationAuth::new([7; 32])), now());
         let (ann, bob) = (begin(&sessions, began, "ann"), begin(&sessions, began, "bob"));
         let later = began + Duration::from_secs(1);

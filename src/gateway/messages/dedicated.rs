@@ -13,10 +13,10 @@ use super::producers::Producers;
 use crate::broker::Broker;
 
 /// The work per second that makes a topic busy. It is far below what makes a partition hot, since other callers may contribute to that.
-const MUCH_WORK: u64 = 256 << 10;
+const BUSY_WORK: u64 = 256 << 10;
 const WINDOW: Duration = Duration::from_secs(1);
 /// Maximum number of dedicated connections per caller.
-const WAYS_MAX: usize = 4;
+const DEDICATED_CONNECTIONS_MAX: usize = 4;
 /// A connection without requests for this long is closed. One whose topic has not been busy for this long can be replaced.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -51,7 +51,7 @@ impl Way {
 
 /// The dedicated connections of one caller.
 #[derive(Debug, Default)]
-pub(crate) struct Ways(Mutex<Known>);
+pub(crate) struct DedicatedConnections(Mutex<Known>);
 
 #[derive(Debug, Default)]
 struct Known {
@@ -74,7 +74,7 @@ impl Open {
     }
 }
 
-impl Ways {
+impl DedicatedConnections {
     /// Returns the dedicated connection for a request of this size, or `None` if it should use the shared `common`.
     pub(super) fn choose(
         &self,
@@ -84,15 +84,15 @@ impl Ways {
         common: &Broker,
     ) -> Option<Arc<Way>> {
         let mut known = self.lock();
-        let is_busy = known.count(now, topic, bytes) >= MUCH_WORK;
+        let is_busy = known.count(now, topic, bytes) >= BUSY_WORK;
         if let Some(open) = known.open.get_mut(topic) {
             (open.used, open.got_much) = (now, if is_busy { now } else { open.got_much });
             return Some(Arc::clone(&open.way));
         }
-        if is_busy && known.open.len() >= WAYS_MAX {
+        if is_busy && known.open.len() >= DEDICATED_CONNECTIONS_MAX {
             known.open.retain(|_, open| !open.is_idle() || now < open.got_much + IDLE_TIMEOUT);
         }
-        if !is_busy || known.open.len() >= WAYS_MAX {
+        if !is_busy || known.open.len() >= DEDICATED_CONNECTIONS_MAX {
             return None;
         }
         let connection = Arc::new(Way { broker: common.another(), producers: Producers::default() });
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn a_rush_gets_a_way_and_keeps_it_while_it_is_slowed_down_and_a_trickle_gets_none() {
-        let (ways, began) = (Ways::default(), traffic::now());
+        let (ways, began) = (DedicatedConnections::default(), traffic::now());
         let choose = |ms, topic| ways.choose(began + Duration::from_millis(ms), topic, 100, &common());
         assert!((0..100).all(|request| choose(request * 100, "trickle").is_none()));
         let connection = (0..100).find_map(|_| choose(10_000, "rush")).unwrap();
@@ -148,11 +148,11 @@ mod tests {
 
     #[test]
     fn there_are_few_and_only_those_that_nobody_uses_make_room() {
-        let (ways, began) = (Ways::default(), traffic::now());
+        let (ways, began) = (DedicatedConnections::default(), traffic::now());
         let choose = |later, topic: &str| ways.choose(began + later, topic, LARGE, &common());
         let mut taken: Vec<_> =
             (0..10).filter_map(|topic| choose(Duration::ZERO, &topic.to_string())).collect();
-        assert_eq!(taken.len(), WAYS_MAX);
+        assert_eq!(taken.len(), DEDICATED_CONNECTIONS_MAX);
         assert!(choose(IDLE_TIMEOUT, "further").is_none());
         taken.pop();
         assert!(ways.choose(began + IDLE_TIMEOUT, "3", 10, &common()).is_some(), "a trickle is left of it");

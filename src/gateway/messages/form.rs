@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn the_journey_of_the_documentation_is_a_record() {
+    fn documentation_example_parses_as_a_record() {
         let body = r#"{"key": "order_123", "value": "{\"order_id\": \"123\", \"status\": \"created\"}"}"#;
         let record = one(body).unwrap();
         assert_eq!(record.key.as_deref(), Some(b"order_123".as_slice()));
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_told_with_its_place() {
+    fn errors_are_reported_with_their_position() {
         let said = |body: &str| Records::from_json(body.as_bytes()).unwrap_err().text();
         assert!(said(r#"{"key":"a"}"#).contains("value"));
         assert!(said(r#"{"vlaue":"a"}"#).contains("vlaue"));
@@ -378,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_long_list_no_more_is_kept_than_tells_that_it_is_too_long() {
+    fn long_list_is_kept_only_far_enough_to_detect_the_excess() {
         let list = format!("[{}0]", "0,".repeat(2 * RECORDS_TAKEN));
         assert_eq!(serde_json::from_str::<Listed<'_>>(&list).unwrap().0.len(), RECORDS_TAKEN);
         assert!(serde_json::from_str::<Listed<'_>>(&list.replace("0]", "x]")).is_err());

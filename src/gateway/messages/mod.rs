@@ -12,7 +12,7 @@ mod scan;
 pub(super) mod selection;
 mod watch;
 
-pub(super) use self::dedicated::Ways;
+pub(super) use self::dedicated::DedicatedConnections;
 pub(super) use self::form::Records;
 pub(super) use self::idempotency::Once;
 pub(super) use self::producers::Producers;

@@ -56,7 +56,7 @@ answers! {
 }
 
 /// Returns the response schema for one record and for several.
-pub(crate) fn places_schema() -> Value {
+pub(crate) fn positions_schema() -> Value {
     json!({ "oneOf": [RecordPositionDocument::schema(), RecordPositionsDocument::schema()] })
 }
 
@@ -86,7 +86,7 @@ pub(crate) async fn produce(
     let address = request.uri().query().unwrap_or_default().as_bytes().to_vec();
     // Produce in a separate task, so that a client's disconnect cannot cancel it halfway.
     let task = tokio::spawn(async move {
-        let body = app.body_room.read(request, BODY_BYTES_MAX).await?;
+        let body = app.body_budget.read(request, BODY_BYTES_MAX).await?;
         let checksum = crc32c::crc32c_append(crc32c::crc32c(&address), &body.bytes);
         let fingerprint = u64::from(checksum) << 32 | body.bytes.len() as u64;
         let mut records = match form {
@@ -106,7 +106,7 @@ pub(crate) async fn produce(
             return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "message_too_large", detail));
         }
         let headers: usize = records.as_slice().iter().map(|record| record.headers.len()).sum();
-        let _further = app.body_room.hold_beside(&body, copied + headers * HEADER_BYTES)?;
+        let _further = app.body_budget.hold_beside(&body, copied + headers * HEADER_BYTES)?;
         for record in records.as_mut_slice() {
             record.key = record.key.take().or_else(|| key.clone());
             record.partition = record.partition.or(partition);

@@ -20,7 +20,7 @@ use super::scan::Scan;
 use super::selection::Selection;
 use super::watch::watch;
 use crate::callers::{By, Caller};
-use crate::live::{Watching, come_again};
+use crate::live::{Watching, reconnect_later};
 use crate::problem::Problem;
 use crate::query::{Parameter, Query};
 use crate::response::{At, json as answer};
@@ -159,7 +159,7 @@ pub(crate) async fn read_on(
 ) -> Result<Response, Problem> {
     let query = Query::parse(&uri, READ)?;
     // With an explicit start position, do not wait for the group's coordinator, which may have to load its log first.
-    let committed = if Selection::is_told(&query) {
+    let committed = if Selection::is_reported(&query) {
         None
     } else {
         let offsets = caller.broker.client().await?.committed_offsets(&group).await?.into_iter();
@@ -192,7 +192,7 @@ async fn give(
         };
         let watched = watch(&app, caller, topic, reader, selection, filter).await;
         return watched.or_else(|problem| {
-            if is_resuming && problem.is_passing() { Ok(come_again(&problem)) } else { Err(problem) }
+            if is_resuming && problem.is_passing() { Ok(reconnect_later(&problem)) } else { Err(problem) }
         });
     }
     let selection = or_committed(Selection::of(query, Start::Beginning)?);
@@ -289,7 +289,7 @@ mod tests {
     const OTHER_BYTES: usize = 100_000;
 
     #[test]
-    fn what_a_filter_finds_keeps_nothing_in_memory_that_was_fetched_with_it() {
+    fn filter_matches_do_not_pin_the_rest_of_their_fetch_in_memory() {
         let stand = Stand::start();
         let other = vec![b'x'; OTHER_BYTES];
         stand.store(&[b"rare".as_slice(), &other].repeat(FOUND));
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_somebody_has_made_anew_is_read() {
+    fn recreated_topic_can_be_read() {
         let stand = Stand::start();
         stand.store(&[b"former".as_slice()]);
         stand.renew_topic();
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn only_who_has_nothing_waits_for_what_is_to_come() {
+    fn read_waits_for_new_records_only_if_it_has_none() {
         let (began, wait) = (traffic::now(), Duration::from_secs(1));
         assert_eq!(deadline(began, true, true, wait), began + SCAN_TIMEOUT);
         assert_eq!(deadline(began, false, true, wait), began + wait);

@@ -56,7 +56,7 @@ impl Selection {
         let after = query.text("after").map(|event| {
             let wrong =
                 || Problem::invalid(format!("after is the id of an event, as in 0:13,1:7, not {event:?}"));
-            places_behind(event).ok_or_else(wrong)
+            offsets_after_event(event).ok_or_else(wrong)
         });
         let from = match (offset, time, after.transpose()?) {
             (None, None, Some(positions)) => From::After(positions),
@@ -67,7 +67,7 @@ impl Selection {
     }
 
     /// Returns whether the request specifies a start position.
-    pub(super) fn is_told(query: &Query) -> bool {
+    pub(super) fn is_reported(query: &Query) -> bool {
         ["offset", "time_ms", "after"].iter().any(|name| query.text(name).is_some())
     }
 
@@ -80,7 +80,7 @@ impl Selection {
     /// Resumes after the event with this id. Returns `None` if the id is invalid. Deleted records are skipped, because an error would stop
     /// browsers from reconnecting.
     pub(super) fn behind(event: &str) -> Option<Self> {
-        let each = places_behind(event)?;
+        let each = offsets_after_event(event)?;
         Some(Self { partitions: Some(each.keys().copied().collect()), from: From::After(each) })
     }
 
@@ -166,7 +166,7 @@ impl Selection {
 ///
 /// # Errors
 /// Returns an error if there are too many.
-pub(super) fn check_few(positions: &BTreeMap<PartitionIndex, Reading>) -> Result<(), Problem> {
+pub(super) fn check_stream_partitions(positions: &BTreeMap<PartitionIndex, Reading>) -> Result<(), Problem> {
     if positions.len() <= NAMED_MAX {
         return Ok(());
     }
@@ -178,7 +178,7 @@ pub(super) fn check_few(positions: &BTreeMap<PartitionIndex, Reading>) -> Result
 }
 
 /// Parses an event id into the next offset of each partition.
-fn places_behind(event: &str) -> Option<BTreeMap<u32, i64>> {
+fn offsets_after_event(event: &str) -> Option<BTreeMap<u32, i64>> {
     let position = |position: &str| {
         let (partition, offset) = position.split_once(':')?;
         Some((partition.parse().ok()?, offset.parse().ok()?))
@@ -249,11 +249,15 @@ mod tests {
 
     #[test]
     fn a_group_is_asked_only_where_the_request_does_not_say_from_where() {
-        let is_told = |query: &str| {
-            Selection::is_told(&Query::parse(&format!("/x?{query}").parse().unwrap(), READ).unwrap())
+        let is_reported = |query: &str| {
+            Selection::is_reported(&Query::parse(&format!("/x?{query}").parse().unwrap(), READ).unwrap())
         };
-        assert!(is_told("partition=5&offset=12344") && is_told("time_ms=7") && is_told("after=5:12344"));
-        assert!(!is_told("") && !is_told("partition=5&limit=1&wait_ms=100"));
+        assert!(
+            is_reported("partition=5&offset=12344")
+                && is_reported("time_ms=7")
+                && is_reported("after=5:12344")
+        );
+        assert!(!is_reported("") && !is_reported("partition=5&limit=1&wait_ms=100"));
     }
 
     #[test]

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::filter::Filter;
 use super::reader::Reader;
 use super::scan::{Scan, check_topic};
-use super::selection::{Reading, Selection, check_few};
+use super::selection::{Reading, Selection, check_stream_partitions};
 use crate::callers::Caller;
 use crate::live::{Events, SILENT_AT_MOST};
 use crate::problem::Problem;
@@ -56,7 +56,7 @@ pub(super) async fn watch(
     // Refresh before resolving positions, so that no partition added in between is missed.
     let known = client.refreshed_topic(&topic).await?;
     let places = selection.find(client, &topic).await?;
-    check_few(&places)?;
+    check_stream_partitions(&places)?;
     let followed = Followed { client: client.clone(), topic: known, is_whole: selection.is_of_all() };
     let scan = followed.read_from(places).await?;
     let (events, response) = Events::open(app, Arc::clone(&caller))?;
@@ -208,7 +208,7 @@ mod tests {
     const RECORD_BYTES: usize = 900_000;
 
     #[test]
-    fn a_client_that_stands_still_holds_no_records_and_misses_none() {
+    fn stalled_client_holds_no_records_and_misses_none() {
         let stand = Stand::start();
         stand.store(&[vec![b'x'; RECORD_BYTES].as_slice(); RECORDS]);
         let (app, runtime) = (&stand.app, &stand.runtime);
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn who_stood_still_is_told_that_the_topic_is_another_one() {
+    fn stalled_client_is_notified_that_the_topic_was_recreated() {
         let stand = Stand::start();
         stand.runtime.block_on(async {
             let client = stand.caller.broker.client().await.unwrap();

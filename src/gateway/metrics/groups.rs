@@ -16,7 +16,7 @@ use super::exposition::{Exposition, Kind, label};
 const GROUPS_MAX: usize = 1_000;
 const GROUP_PARTITIONS_MAX: usize = 10_000;
 /// Maximum number of concurrent requests for group offsets.
-const QUESTIONS_MAX: usize = 64;
+const CONCURRENT_QUERIES_MAX: usize = 64;
 
 /// The group data that a scrape found.
 #[derive(Debug, Default)]
@@ -38,7 +38,7 @@ pub(super) async fn find(
     listed.truncate(GROUPS_MAX);
     let ids: BTreeMap<&str, _> = topics.iter().map(|topic| (topic.name.as_str(), topic.id)).collect();
     let mut shares = Vec::new();
-    for groups in listed.chunks(QUESTIONS_MAX) {
+    for groups in listed.chunks(CONCURRENT_QUERIES_MAX) {
         let mut requests = JoinSet::new();
         for group in groups {
             let (client, name) = (client.clone(), group.group.clone());

@@ -10,7 +10,7 @@ use ringmain_wire::native::messages::TopicMetadata;
 use tokio::task::JoinSet;
 
 /// Maximum number of topics queried concurrently.
-const QUESTIONS_MAX: usize = 64;
+const CONCURRENT_QUERIES_MAX: usize = 64;
 
 /// The replication state of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +49,7 @@ pub(super) const fn is_alone(nodes: &[NodeDescription]) -> bool {
 /// Queries the leaders for the state of all partitions of these topics.
 pub(super) async fn find(client: &Client, topics: &[TopicMetadata]) -> BTreeMap<PartitionId, Standing> {
     let mut standings = BTreeMap::new();
-    for topics in topics.chunks(QUESTIONS_MAX) {
+    for topics in topics.chunks(CONCURRENT_QUERIES_MAX) {
         let mut requests = JoinSet::new();
         for topic in topics {
             let (client, name) = (client.clone(), topic.name.clone());

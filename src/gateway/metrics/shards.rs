@@ -315,7 +315,7 @@ mod tests {
     const IN_WORDS: [&str; 2] = ["without_quorum", "clock_difference_ms"];
 
     #[test]
-    fn whatever_health_tells_of_has_a_rule_that_alerts_and_is_documented() {
+    fn every_health_problem_has_a_documented_alert_rule() {
         let rules = include_str!("../../cli/generate/rules.yaml");
         let page = include_str!("../../../docs/metrics.md");
         for (name, metric, _) in COUNTERS {
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_have_names_of_metrics_and_a_value_a_shard() {
+    fn counters_have_metric_names_and_one_value_per_shard() {
         let shard = |shard, value| ShardStats {
             shard: ShardId(shard),
             memory: vec![MemoryUse { owner: "tails".to_owned(), bytes: 5, bytes_max: Some(9) }],

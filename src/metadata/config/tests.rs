@@ -65,7 +65,7 @@ fn every_value_that_kafka_takes_is_taken() {
 }
 
 #[test]
-fn an_unknown_key_is_answered_with_what_was_meant() {
+fn unknown_key_gets_a_suggestion() {
     let message = |key: &str| check_key(key).unwrap_err();
     assert_eq!(message("retention"), "\"retention\" is not a topic setting; did you mean retention.ms?");
     assert!(message("message.max.bytes").ends_with("did you mean max.message.bytes?"));
@@ -193,7 +193,7 @@ fn each_setting_reaches_its_field() {
 }
 
 #[test]
-fn it_is_said_by_when_a_deleted_value_is_gone() {
+fn deadline_for_removing_a_deleted_value_is_reported() {
     let told = |configs: &[(&str, &str)]| {
         let configs = configs.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
         let settings = SettingsInForce::of(&configs);
@@ -217,7 +217,7 @@ fn it_is_said_by_when_a_deleted_value_is_gone() {
 }
 
 #[test]
-fn compaction_may_not_have_to_take_what_it_has_to_leave_alone() {
+fn max_compaction_lag_may_not_be_below_the_min_lag() {
     let check = |least: &str, most: &str| {
         let set = [(LAG_MIN, least), (LAG_MAX, most)];
         check_together(&set.map(|(key, value)| (key.to_owned(), value.to_owned())).into())
@@ -228,7 +228,7 @@ fn compaction_may_not_have_to_take_what_it_has_to_leave_alone() {
 }
 
 #[test]
-fn what_is_only_compacted_has_no_retention() {
+fn compact_only_topic_has_no_retention() {
     let kept = |policy: &str| {
         let set = BTreeMap::from([("cleanup.policy".to_owned(), policy.to_owned())]);
         let limits = SettingsInForce::of(&set).limits();
@@ -285,7 +285,7 @@ fn a_bad_value_is_refused_with_what_is_allowed() {
 }
 
 #[test]
-fn what_another_version_stored_counts_as_not_set() {
+fn values_stored_by_another_version_count_as_unset() {
     let configs = [("compression.type", "brotli"), ("segment.bytes", "1"), ("moon.phase", "full")];
     let configs = configs.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
     assert_eq!(TopicSettings::of(&configs), TopicSettings::default());

@@ -69,7 +69,7 @@ pub fn check_move(catalog: &Catalog, id: PartitionId, nodes: &[NodeId]) -> Resul
             return Err(Unmovable::Leaving(node));
         }
     }
-    if let Some(node) = kept_from_leaving(catalog, nodes) {
+    if let Some(node) = blocked_leaving_node(catalog, nodes) {
         return Err(Unmovable::Leaving(node));
     }
     let needed = topic.min_insync_replicas();
@@ -83,7 +83,7 @@ pub fn check_move(catalog: &Catalog, id: PartitionId, nodes: &[NodeId]) -> Resul
 }
 
 /// Returns a node among `nodes` that is being decommissioned, if too few nodes would remain for a partition placed on all of them.
-fn kept_from_leaving(catalog: &Catalog, nodes: &[NodeId]) -> Option<NodeId> {
+fn blocked_leaving_node(catalog: &Catalog, nodes: &[NodeId]) -> Option<NodeId> {
     let leaving = nodes.iter().copied().find(|node| catalog.layout.leaving.contains(node));
     leaving.filter(|_| nodes.len() > catalog.staying().count())
 }
@@ -250,7 +250,7 @@ fn changed_moves(catalog: &Catalog, mut moves: Vec<Move>) -> Result<Vec<Move>, R
     for Move { partition, nodes } in &moves {
         let problem = match nodes {
             Some(nodes) => check_move(catalog, *partition, nodes).err(),
-            None => kept_from_leaving(catalog, &catalog.settled(*partition)).map(Unmovable::Leaving),
+            None => blocked_leaving_node(catalog, &catalog.settled(*partition)).map(Unmovable::Leaving),
         };
         if let Some(problem) = problem {
             return refuse(format!("{} is not moved: {}", catalog.name_of(*partition), problem.words()));

@@ -98,7 +98,7 @@ fn departing_replica_stays_until_the_move_ends_and_returns_as_a_new_replica() {
 }
 
 #[test]
-fn a_move_is_taken_back_at_once_as_long_as_no_leader_was_permitted_anything() {
+fn move_is_cancelled_immediately_if_no_leader_was_permitted_a_step() {
     let mut catalog = cluster(4);
     send(&mut catalog, Some(&[1, 2, 4])).unwrap();
     assert_eq!(send(&mut catalog, None), Ok(true));
@@ -117,7 +117,7 @@ fn a_move_is_taken_back_at_once_as_long_as_no_leader_was_permitted_anything() {
 }
 
 #[test]
-fn a_move_that_cannot_be_is_refused_with_the_reason() {
+fn impossible_move_is_refused_with_the_reason() {
     let mut catalog = cluster(4);
     leave(&mut catalog, 4).unwrap();
     for (to, words) in [
@@ -196,7 +196,7 @@ fn replicas_of_a_leaving_node_wait_for_the_other_node_of_its_rack() {
 }
 
 #[test]
-fn more_partitions_than_one_decision_moves_are_sent_away_from_a_node_that_they_were_going_to() {
+fn moves_to_a_leaving_node_are_redirected_even_if_they_exceed_one_decision() {
     let (mut catalog, many) = (cluster(3), TopicId([2; 16]));
     create(&mut catalog, many, deciding::MOVES_MAX as u32 + 5, 3);
     ask(&mut catalog, admission(40)).unwrap();
@@ -218,7 +218,7 @@ fn more_partitions_than_one_decision_moves_are_sent_away_from_a_node_that_they_w
 }
 
 #[test]
-fn nothing_is_written_that_a_node_may_not_read_unless_that_one_is_to_leave() {
+fn nothing_unreadable_to_a_node_is_written_unless_that_node_is_leaving() {
     let catalog = cluster(4);
     let refusal = decide(&catalog, admission(50), &nodes(&[4])).unwrap_err();
     assert!(refusal.message.starts_with("node 4 runs an older release"), "{refusal:?}");
@@ -267,7 +267,7 @@ fn new_and_added_partitions_avoid_the_nodes_that_were_unavailable_when_they_were
 }
 
 #[test]
-fn protocol_versions_are_recorded_so_that_every_release_reads_on_and_go_with_their_nodes() {
+fn protocol_versions_are_recorded_compatibly_and_removed_with_their_nodes() {
     let mut catalog = cluster(4);
     let record = availability::protocols(&[(NodeId(1), 12), (NodeId(4), 13)]);
     catalog.apply(&Change::decode(&record.encode()).unwrap());
@@ -279,7 +279,7 @@ fn protocol_versions_are_recorded_so_that_every_release_reads_on_and_go_with_the
 }
 
 #[test]
-fn the_last_member_has_nobody_to_ask_for_the_way() {
+fn last_member_needs_no_other_node_to_locate_the_cluster() {
     let mut catalog = Catalog::default();
     found(&mut catalog, 1);
     let second = ReplicaId { node: NodeId(2), copy: 7 };

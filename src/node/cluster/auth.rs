@@ -44,7 +44,7 @@ impl ShardHost {
 
     /// Enforces the recorded authentication mode at startup, before any client connects.
     pub(crate) fn begin_auth(&mut self) {
-        if self.access.login_desk.logins.is_bypassed && self.state.identity.shard == ShardId(0) {
+        if self.access.login_manager.logins.is_bypassed && self.state.identity.shard == ShardId(0) {
             warn!(target: "ringmain::audit", "{}", bypass_warning(self.state.identity.node));
         }
         self.enforce_logins(self.demand_of_cluster(), &mut Effects::new());
@@ -52,7 +52,7 @@ impl ShardHost {
 
     /// Reports this node's setting to a peer that was just connected. It arrives ahead of any lease that this node grants.
     pub(super) fn report_auth_mode(&mut self, peer: Peer) {
-        let Logins { configured, is_bypassed, .. } = self.access.login_desk.logins;
+        let Logins { configured, is_bypassed, .. } = self.access.login_manager.logins;
         if let Some(links) = &mut self.state.links
             && (peer.shard, self.state.identity.shard) == (ShardId(0), ShardId(0))
             && links.version(peer.node) >= SAFEGUARDS_VERSION
@@ -94,7 +94,7 @@ impl ShardHost {
         }
         // A node that is started for a repair does not affect the mode, whatever its --auth.
         let reported = |node: NodeId| {
-            let Logins { configured, is_bypassed, .. } = self.access.login_desk.logins;
+            let Logins { configured, is_bypassed, .. } = self.access.login_manager.logins;
             if node == self.state.identity.node {
                 return (!is_bypassed).then_some(configured);
             }
@@ -103,13 +103,13 @@ impl ShardHost {
         let members: Vec<NodeId> = self.state.catalog.members().iter().map(|member| member.node).collect();
         let updated = self.state.catalog.auth().updated(&members, reported);
         if updated != *self.state.catalog.auth() {
-            self.state.log_unasked(&updated.change());
+            self.state.log_automatic_change(&updated.change());
         }
     }
 
     /// Returns the authentication mode that this node must enforce.
     fn demand_of_cluster(&self) -> Demand {
-        let Logins { configured, is_bypassed, .. } = self.access.login_desk.logins;
+        let Logins { configured, is_bypassed, .. } = self.access.login_manager.logins;
         if is_bypassed {
             return Demand::Off;
         }
@@ -120,7 +120,7 @@ impl ShardHost {
     /// Applies an authentication mode on this shard, and closes the connections that it would not have admitted in their current state.
     pub(super) fn enforce_logins(&mut self, demand: Demand, effects: &mut Effects<Mail>) {
         self.state.guard_peer_port(demand, effects);
-        let logins = &mut self.access.login_desk.logins;
+        let logins = &mut self.access.login_manager.logins;
         let before = core::mem::replace(&mut logins.demand, demand);
         if let Some(voucher) = logins.voucher.as_ref().filter(|_| self.state.identity.shard == ShardId(0)) {
             voucher.set_demand(demand);
@@ -151,7 +151,7 @@ impl ShardHost {
 
     /// On shard 0: returns the authentication problems for `cluster health`.
     pub(super) fn auth_problems(&self) -> Vec<String> {
-        let here = self.access.login_desk.logins.is_bypassed.then_some(self.state.identity.node);
+        let here = self.access.login_manager.logins.is_bypassed.then_some(self.state.identity.node);
         let elsewhere = self.state.cluster.iter().flat_map(|cluster| {
             let modes = cluster.peer_modes.0.iter();
             modes
@@ -174,7 +174,7 @@ impl ShardHost {
 impl AccessControl {
     /// Whether the changes that clients make go to the audit log.
     pub(crate) fn audits_changes(&self) -> bool {
-        self.login_desk.logins.demand != Demand::Off || self.login_desk.logins.is_bypassed
+        self.login_manager.logins.demand != Demand::Off || self.login_manager.logins.is_bypassed
     }
 }
 

@@ -55,20 +55,20 @@ impl Cluster {
 
 impl ShardHost {
     /// Returns the advertised Kafka address of any node, including this one; `None` if unknown.
-    fn told_kafka_address(&self, node: NodeId) -> Option<(&str, u16)> {
+    fn advertised_kafka_address(&self, node: NodeId) -> Option<(&str, u16)> {
         // If there are both, prefer the one without TLS, which operators recognize.
         [Listener::Kafka, Listener::KafkaTls].into_iter().find_map(|listener| {
             if node != self.state.identity.node {
                 return self.state.last_kafka_address(node, listener);
             }
-            let (host, port) = self.kafka.told_at(listener);
+            let (host, port) = self.kafka.advertised_endpoint(listener);
             host.filter(|_| port > 0).map(|host| (host, port))
         })
     }
 
     /// Formats a node's advertised Kafka address as `host:port`; empty if unknown.
-    pub(super) fn written_kafka_address(&self, node: NodeId) -> String {
-        self.told_kafka_address(node).map(|(host, port)| written(host, port)).unwrap_or_default()
+    pub(super) fn formatted_kafka_address(&self, node: NodeId) -> String {
+        self.advertised_kafka_address(node).map(|(host, port)| written(host, port)).unwrap_or_default()
     }
 
     /// Finds nodes that advertise the same Kafka address, where only one of them can respond. Returns the first node of each set and a
@@ -79,7 +79,7 @@ impl ShardHost {
         let others = links.status().filter(|status| status.connected > 0).map(|status| status.node);
         let mut sharing: BTreeMap<_, Vec<NodeId>> = BTreeMap::new();
         for node in others.chain([self.state.identity.node]) {
-            let Some((host, port)) = self.told_kafka_address(node) else { continue };
+            let Some((host, port)) = self.advertised_kafka_address(node) else { continue };
             // Loopback addresses differ per host. Nodes that are reached over loopback are on this host.
             let found = if is_loopback(host) { found_at(links, node) } else { String::new() };
             let place = if is_loopback(&found) { String::new() } else { found };
@@ -100,9 +100,9 @@ impl ShardHost {
     }
 
     /// Sends a newly connected peer the information that its clients need.
-    pub(super) fn tell_announcements(&mut self, peer: Peer) {
+    pub(super) fn send_announcements(&mut self, peer: Peer) {
         let [listens, listens_tls] = [Listener::Kafka, Listener::KafkaTls].map(|listener| {
-            let (host, kafka_port) = self.kafka.told_at(listener);
+            let (host, kafka_port) = self.kafka.advertised_endpoint(listener);
             let host = host.or_else(|| self.kafka.bound_at(listener));
             Listens { kafka_host: host.unwrap_or_default().to_owned(), kafka_port }
         });
@@ -121,7 +121,7 @@ impl ShardHost {
         let led = self.state.store.partitions().map(|partition| partition.id());
         let led = led.filter(|&id| cluster.replicas.leads(id));
         let led: Vec<_> = led.map(|id| (id, cluster.replicas.epoch(id).unwrap_or_default())).collect();
-        self.state.tell_leads(peer, &led);
+        self.state.send_leaderships(peer, &led);
     }
 }
 
@@ -174,10 +174,10 @@ impl ShardState {
         }
         let peers = self.links.iter().flat_map(|links| links.connected());
         let peers: Vec<Peer> = peers.filter(|peer| peer.shard == ShardId(0)).collect();
-        peers.into_iter().for_each(|peer| self.tell_leads(peer, &led));
+        peers.into_iter().for_each(|peer| self.send_leaderships(peer, &led));
     }
 
-    fn tell_leads(&mut self, peer: Peer, led: &[(PartitionId, LeaderEpoch)]) {
+    fn send_leaderships(&mut self, peer: Peer, led: &[(PartitionId, LeaderEpoch)]) {
         let is_news = |id| {
             // A replica that is being added or removed may not hear from its leader.
             id != PartitionId::METADATA

@@ -24,7 +24,7 @@ use tracing::error;
 
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
-use crate::metadata::messages::MetadataPost;
+use crate::metadata::messages::MetadataMessage;
 use crate::peer::{Introduction, Kind, Links, Loss, Peer, PeerFrame, encode};
 
 /// How long a starting node waits for what others remember; a host without power never responds.
@@ -143,7 +143,7 @@ pub(super) struct Memory {
 impl Memory {
     /// Merges what a node remembers about a third node's disk. It is ignored for a different disk, since the reporter may have missed a
     /// replacement.
-    fn handle_hearsay(&mut self, told: DiskProgress) {
+    fn handle_third_party_report(&mut self, told: DiskProgress) {
         let known = self.disks.get(&told.node);
         if told.generation > 0 && known.is_none_or(|known| known.disk == told.disk) {
             self.handle_reached(told);
@@ -180,7 +180,7 @@ impl ShardHost {
     }
 
     /// Returns the message for operators if this node was started on an older copy of its data directory.
-    pub(super) fn set_back_problem(&self) -> Option<String> {
+    pub(super) fn rollback_problem(&self) -> Option<String> {
         self.is_on_older_copy().then(|| {
             let directory = self.kafka.data_dir.as_str();
             format!(
@@ -197,7 +197,7 @@ impl ShardHost {
         let Some(cluster) = &mut self.state.cluster else { return };
         if remembered.node != self.state.identity.node {
             if let Some(memory) = &mut cluster.memory {
-                memory.handle_hearsay(remembered);
+                memory.handle_third_party_report(remembered);
             }
             return;
         }
@@ -211,7 +211,7 @@ impl ShardHost {
     fn note_older_copy(&mut self) {
         for shard in (0..self.state.identity.shards).map(ShardId) {
             if shard != self.state.identity.shard {
-                self.peers.metadata_post.push(shard, MetadataPost::SetBack);
+                self.peers.metadata_outbox.push(shard, MetadataMessage::SetBack);
             }
         }
         self.refuse_older_copy();
@@ -225,7 +225,7 @@ impl ShardHost {
         cluster.past.is_set_back = true;
         self.abandon_local_replicas();
         if self.state.identity.shard == ShardId(0)
-            && let Some(problem) = self.set_back_problem()
+            && let Some(problem) = self.rollback_problem()
         {
             error!("{problem}");
         }
@@ -234,7 +234,7 @@ impl ShardHost {
 
 impl ShardState {
     /// On shard 0: sends a shard of another node the remembered progress of its disk, ahead of all other frames.
-    pub(super) fn tell_remembered(&mut self, peer: Peer) {
+    pub(super) fn send_remembered_progress(&mut self, peer: Peer) {
         let (Some(cluster), Some(links)) = (&self.cluster, &mut self.links) else { return };
         if let Some(memory) = &cluster.memory
             && links.version(peer.node) >= DISK_PROGRESS_VERSION
@@ -260,7 +260,7 @@ impl ShardState {
     }
 
     /// Reports this shard's log progress to shard 0 of each other node.
-    pub(super) fn tell_reached(&mut self) {
+    pub(super) fn send_disk_progress(&mut self) {
         let durable = self.store.durable_upto().0;
         let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };
         let past = &cluster.past;
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_copy_is_told_from_the_same_disk_after_a_crash() {
+    fn older_disk_copy_is_distinguished_from_the_same_disk_after_a_crash() {
         let is_older =
             |remembered: &DiskProgress| past(7, 70, [20, 30]).handle_remembered(OTHER, remembered, 5);
         let same = [
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_on_an_older_copy_serves_nothing_and_says_how_it_is_filled_again() {
+    fn node_on_an_older_disk_copy_serves_nothing_and_explains_how_to_rebuild() {
         let (mut node, voters) = follower();
         let begun = Entry::EpochStart { epoch: LeaderEpoch(4), voters };
         hear(&mut node, 4, Position::default(), vec![begun, orders_entry()], Offset::ZERO);
@@ -341,8 +341,8 @@ mod tests {
         node.shard_mut(0).kafka.data_dir = "/data".to_owned();
         let told = |node: &TestNode| {
             let problems = node.shard(0).describe_cluster().problems;
-            let is_told = problems.iter().any(|problem| problem.contains("`mv /data /data.old`"));
-            (is_told, [0, 1].map(|shard| node.shard(shard).catalog().by_name("orders").is_some()))
+            let is_reported = problems.iter().any(|problem| problem.contains("`mv /data /data.old`"));
+            (is_reported, [0, 1].map(|shard| node.shard(shard).catalog().by_name("orders").is_some()))
         };
         assert_eq!(told(&node), (false, [true; 2]));
         node.shard_mut(1).note_older_copy();
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_that_was_heard_of_a_disk_is_remembered() {
+    fn newest_reported_progress_of_a_disk_is_remembered() {
         let mut memory = Memory::default();
         let mut hear = |reached: DiskProgress| {
             memory.handle_reached(reached);
@@ -369,10 +369,10 @@ mod tests {
         assert_eq!(hear(replaced.clone()), replaced);
 
         let mut restarted = Memory::default();
-        restarted.handle_hearsay(DiskProgress { node: OTHER, ..DiskProgress::default() });
+        restarted.handle_third_party_report(DiskProgress { node: OTHER, ..DiskProgress::default() });
         assert!(restarted.disks.is_empty(), "who tells that has heard nothing either");
-        restarted.handle_hearsay(replaced.clone());
-        restarted.handle_hearsay(progress(9, 90, &[(0, 1)]));
+        restarted.handle_third_party_report(replaced.clone());
+        restarted.handle_third_party_report(progress(9, 90, &[(0, 1)]));
         assert_eq!(restarted.disks[&OTHER], replaced, "who tells that has not heard of the new disk");
     }
 }

@@ -49,7 +49,7 @@ impl ShardState {
     }
 
     /// Sends this node's driver to another node's first shard, which serves the query for all nodes.
-    pub(super) fn tell_driver(&mut self, peer: Peer) {
+    pub(super) fn send_driver_report(&mut self, peer: Peer) {
         let are_first = [peer.shard, self.identity.shard] == [ShardId(0); 2];
         if let Some(links) = self.links.as_mut().filter(|_| are_first)
             && links.version(peer.node) >= DRIVER_VERSION

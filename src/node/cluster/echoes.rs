@@ -14,7 +14,7 @@ use crate::host::mail::Mail;
 use crate::peer::{Kind, Peer, QUEUE_BYTES_MAX, encode};
 
 /// Interval between two checks of the peers that owe a response.
-const LOOKED_AT_EVERY: Duration = Duration::from_millis(500);
+const POLLED_EVERY: Duration = Duration::from_millis(500);
 /// A peer that responds to nothing for this long is considered not to receive.
 const ECHO_TIMEOUT: Duration = Duration::from_secs(1);
 /// No topic has this ID, so the response is short.
@@ -35,12 +35,12 @@ impl Echoes {
     }
 
     fn is_due(&self, now: Mono) -> bool {
-        now >= self.looked_at + LOOKED_AT_EVERY
+        now >= self.looked_at + POLLED_EVERY
     }
 
     /// Returns the peers among `owing` that have not responded to an echo request in time.
     fn look(&mut self, now: Mono, owing: &BTreeSet<Peer>) -> BTreeSet<Peer> {
-        if now.since(self.looked_at) > 2 * LOOKED_AT_EVERY {
+        if now.since(self.looked_at) > 2 * POLLED_EVERY {
             // This shard was paused, so responses may be waiting unread.
             self.asked.values_mut().for_each(|since| *since = now);
         }
@@ -53,7 +53,7 @@ impl Echoes {
 
 impl ShardHost {
     /// Abandons the requests to nodes that do not receive them. Clients retry, and by then find another leader or node.
-    pub(super) fn look_for_echoes(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+    pub(super) fn poll_echoes(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         let Some(cluster) = self.state.cluster.as_mut().filter(|cluster| cluster.echoes.is_due(now)) else {
             return;
         };

@@ -25,7 +25,7 @@ impl Authorizer<'_> {
         let Some(cluster) = self.state.cluster.as_ref().filter(|_| !self.state.has_lease()) else {
             return false;
         };
-        self.access.login_desk.logins.demand != Demand::Off
+        self.access.login_manager.logins.demand != Demand::Off
             || !cluster.lease.was_held() && !cluster.lease.is_alone()
     }
 
@@ -34,8 +34,8 @@ impl Authorizer<'_> {
         if from.is_node_itself || !self.is_fenced() {
             return None;
         }
-        if self.access.login_desk.logins.demand == Demand::Off {
-            return self.state.refuse_to_judge();
+        if self.access.login_manager.logins.demand == Demand::Off {
+            return self.state.refuse_if_metadata_stale();
         }
         let message = "this node does not know the current users and permissions of its cluster; try again, or ask another node; see \
                        `cluster health`";

@@ -35,7 +35,7 @@ use super::reasons;
 use super::remote::RemoteRequest;
 use super::remote_reads::behind_is_not_leading;
 use crate::data::list_offsets::Listed;
-use crate::data::{Acks, OffsetFound, OffsetWanted, PartError, Position};
+use crate::data::{Acks, OffsetFound, OffsetLookup, PartError, Position};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::lifecycle::Life;
@@ -47,9 +47,9 @@ use crate::peer::{Kind, Peer, PeerFrame, Unsent, encode};
 /// are abandoned sooner, see `echoes`.
 const FORWARDING_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long there may be no controller before commands are refused: longer than an election takes. Other nodes may be in contact with one.
-const CONTROLLER_WITHIN: Duration = Duration::from_secs(2);
+const CONTROLLER_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The timeouts are shortened by this much during shutdown, which should take at most 10 s.
-const SOONER_AT_THE_END: Duration = Duration::from_secs(6);
+const SHUTDOWN_TIMEOUT_REDUCTION: Duration = Duration::from_secs(6);
 /// Maximum number of batches that one shard has in flight to other nodes.
 const PRODUCES_MAX: usize = 16_384;
 
@@ -74,7 +74,7 @@ impl Forwarded {
 
 impl ShardHost {
     /// Handles a batch that another node has forwarded from its client.
-    pub(super) fn handle_produce_on(
+    pub(super) fn handle_forwarded_produce(
         &mut self,
         now: Now,
         from: Peer,
@@ -83,7 +83,7 @@ impl ShardHost {
     ) {
         let Ok(ProduceOn { request, partition, leader_only }) = frame::decode(frame.body) else { return };
         let acks = if leader_only { Acks::Leader } else { Acks::All };
-        self.handle_sent_by_peer(now, (from, request), partition, acks, frame.payload, effects);
+        self.handle_forwarded_by_peer(now, (from, request), partition, acks, frame.payload, effects);
     }
 
     /// Handles the response to a forwarded batch.
@@ -113,18 +113,23 @@ impl ShardHost {
     }
 
     /// Handles an offset lookup forwarded by another node.
-    pub(super) fn handle_find_on(&mut self, from: Peer, frame: &PeerFrame<'_>, effects: &mut Effects<Mail>) {
+    pub(super) fn handle_forwarded_lookup(
+        &mut self,
+        from: Peer,
+        frame: &PeerFrame<'_>,
+        effects: &mut Effects<Mail>,
+    ) {
         let Ok(FindOn { request, partition, leader_epoch, sought }) = frame::decode(frame.body) else {
             return;
         };
         // The lookup is for a native client: Kafka clients connect to the leader themselves.
-        let wanted = OffsetWanted {
+        let wanted = OffsetLookup {
             partition,
             leader_epoch,
             position: position_of(sought),
             isolation: Isolation::Committed,
         };
-        self.list_offsets_here(RequestSender::Peer(from, request), vec![(0, wanted)], effects);
+        self.list_local_offsets(RequestSender::Peer(from, request), vec![(0, wanted)], effects);
     }
 
     /// Handles the response to a forwarded offset lookup.
@@ -153,7 +158,7 @@ impl ShardHost {
         let latest = match &self.life {
             Life::Draining(None) => Mono(u64::MAX),
             life if life.is_serving() => now,
-            _ => now + SOONER_AT_THE_END,
+            _ => now + SHUTDOWN_TIMEOUT_REDUCTION,
         };
         if self.state.cluster.as_ref().is_none_or(|cluster| cluster.has_nothing_due(now, latest)) {
             return;
@@ -163,37 +168,37 @@ impl ShardHost {
         let waiting = core::mem::take(&mut cluster.forwarded.waiting);
         let decided: Vec<_> = cluster.decided.extract_if(.., |decided| decided.due <= latest).collect();
         for decided in decided {
-            self.tell_decision(decided.origin, Err(undecided(false)), effects);
+            self.send_decision(decided.origin, Err(undecided(false)), effects);
         }
         self.abandon_late_requests(now, latest, effects);
-        self.state.forget_unread(now);
+        self.state.evict_expired_remote_reads(now);
         let controller = self.state.controller_elsewhere();
         for (due, origin, command) in waiting {
             if is_controller {
                 self.state.handle_command(origin, command);
             } else if let Some(peer) = controller {
-                self.ask_elsewhere(peer, origin, command, effects);
+                self.forward_command(peer, origin, command, effects);
             } else if due <= latest {
-                self.tell_decision(origin, Err(no_controller()), effects);
+                self.send_decision(origin, Err(no_controller()), effects);
             } else if let Some(cluster) = &mut self.state.cluster {
                 cluster.forwarded.waiting.push_back((due, origin, command));
             }
         }
     }
 
-    fn ask_elsewhere(&mut self, to: Peer, origin: Origin, command: Command, effects: &mut Effects<Mail>) {
+    fn forward_command(&mut self, to: Peer, origin: Origin, command: Command, effects: &mut Effects<Mail>) {
         if matches!(command, Command::AlterUser(_) | Command::AlterAcls(_))
             && self.state.metadata_level() < Level::USERS
         {
             // The controller may not understand the request.
-            return self.tell_decision(origin, Err(users::too_early()), effects);
+            return self.send_decision(origin, Err(users::too_early()), effects);
         }
         if matches!(command, Command::AlterQuota(_)) && self.state.metadata_level() < Level::QUOTAS {
-            return self.tell_decision(origin, Err(quotas::too_early()), effects);
+            return self.send_decision(origin, Err(quotas::too_early()), effects);
         }
         let (Some(cluster), Some(links)) = (&mut self.state.cluster, &mut self.state.links) else { return };
         if matches!(command, Command::Layout(_)) && links.version(to.node) < LAYOUT_VERSION {
-            return self.tell_decision(origin, Err(deciding::too_early(to.node)), effects);
+            return self.send_decision(origin, Err(deciding::too_early(to.node)), effects);
         }
         let request = cluster.remote.next_number();
         let due = cluster.now + FORWARDING_TIMEOUT;
@@ -201,7 +206,7 @@ impl ShardHost {
         if links.send(to, frame_of(request, command)).is_ok() {
             cluster.remote.insert(request, to, due, sent);
         } else {
-            self.tell_decision(origin, Err(no_controller()), effects);
+            self.send_decision(origin, Err(no_controller()), effects);
         }
     }
 
@@ -245,7 +250,7 @@ impl ShardHost {
             Ok(command) => self.decide_for(from, request, command),
             Err(message) => {
                 let refusal = Refusal { reason: Reason::InvalidRequest, message };
-                self.state.answer_decision_of_peer(from, request, Err(refusal));
+                self.state.send_decision_to_peer(from, request, Err(refusal));
             }
         }
     }
@@ -255,12 +260,12 @@ impl ShardHost {
             let number = self.requests.insert(Waiting::PeerDecision { peer: from, request });
             self.state.handle_command(Origin { shard: self.state.identity.shard, request: number }, command);
         } else {
-            self.state.answer_decision_of_peer(from, request, Err(no_controller()));
+            self.state.send_decision_to_peer(from, request, Err(no_controller()));
         }
     }
 
     /// Handles the decision of another node's controller.
-    pub(super) fn handle_decided_on(&mut self, frame: &PeerFrame<'_>, effects: &mut Effects<Mail>) {
+    pub(super) fn handle_remote_decision(&mut self, frame: &PeerFrame<'_>, effects: &mut Effects<Mail>) {
         let Ok(DecidedOn { request, metadata, outcome }) = frame::decode(frame.body) else { return };
         let Some(cluster) = &mut self.state.cluster else { return };
         let is_decide = |request: &RemoteRequest| matches!(request, RemoteRequest::Decide { .. });
@@ -268,7 +273,7 @@ impl ShardHost {
             let due = cluster.now + FORWARDING_TIMEOUT;
             cluster.decided.push(DecidedThere { origin, decision: decision_of(outcome), metadata, due });
         }
-        self.tell_decided(effects);
+        self.deliver_remote_decisions(effects);
     }
 }
 
@@ -309,7 +314,7 @@ impl ShardState {
             Unsent::Full => Reason::OverBudget,
         })?;
         let due = cluster.now + FORWARDING_TIMEOUT;
-        let unanswered = cluster.remote.unanswered_bytes(peer);
+        let unanswered = cluster.remote.unacknowledged_forwarded_bytes(peer);
         cluster.remote.insert(request, peer, due, RemoteRequest::Produce(ticket, batch.len()));
         Ok(unanswered)
     }
@@ -347,10 +352,10 @@ impl ShardState {
     }
 
     /// Forwards one part of an offset lookup to another node.
-    pub(crate) fn find_elsewhere(
+    pub(crate) fn forward_offset_lookup(
         &mut self,
         peer: Peer,
-        wanted: OffsetWanted,
+        wanted: OffsetLookup,
         sub_request: RequestNumber,
         index: usize,
     ) -> Result<(), Reason> {
@@ -358,7 +363,7 @@ impl ShardState {
             return Err(Reason::NotLeader);
         };
         let request = cluster.remote.next_number();
-        let OffsetWanted { partition, leader_epoch, position, .. } = wanted;
+        let OffsetLookup { partition, leader_epoch, position, .. } = wanted;
         let body = FindOn { request, partition, leader_epoch, sought: sought_of(position) };
         let sent = links.send(peer, encode(Kind::Find, &body, []));
         sent.map_err(|_| Reason::NotLeader)?;
@@ -389,7 +394,7 @@ impl ShardState {
         }
         let Some(cluster) = &mut self.cluster else { return Some(command) };
         let since = cluster.forwarded.leaderless_since.unwrap_or(cluster.now);
-        cluster.forwarded.waiting.push_back((since + CONTROLLER_WITHIN, origin, command));
+        cluster.forwarded.waiting.push_back((since + CONTROLLER_WAIT_MAX, origin, command));
         None
     }
 
@@ -408,7 +413,7 @@ impl ShardState {
     }
 
     /// Sends the controller's decision to the node that forwarded the command.
-    pub(crate) fn answer_decision_of_peer(&mut self, to: Peer, request: u64, decision: Decision) {
+    pub(crate) fn send_decision_to_peer(&mut self, to: Peer, request: u64, decision: Decision) {
         let metadata = self.cluster.as_ref().map_or(Offset::ZERO, |cluster| cluster.applied);
         let body = DecidedOn { request, metadata, outcome: outcome_of(decision) };
         if let Some(links) = &mut self.links {
@@ -568,11 +573,11 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_has_heard_no_controller_for_long_does_not_let_clients_wait_for_one() {
+    fn node_long_without_a_controller_does_not_make_clients_wait_for_one() {
         let create = CreateTopicRequest::new("orders", 1);
-        let (mut node, connection) = ask(CONTROLLER_WITHIN / 2, Api::CreateTopic, &create);
+        let (mut node, connection) = ask(CONTROLLER_WAIT_MAX / 2, Api::CreateTopic, &create);
         assert_eq!(answer(&mut node, connection), None, "an election may be under way");
-        let (mut node, connection) = ask(CONTROLLER_WITHIN, Api::CreateTopic, &create);
+        let (mut node, connection) = ask(CONTROLLER_WAIT_MAX, Api::CreateTopic, &create);
         assert_eq!(answer(&mut node, connection), Some(ErrorCode::NotLeader));
     }
 
@@ -593,7 +598,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_controller_may_have_created_a_topic_and_clients_do_not_ask_again_by_themselves() {
+    fn lost_controller_may_have_created_a_topic_so_clients_do_not_retry_automatically() {
         let create = CreateTopicRequest::new("orders", 1);
         assert_eq!(told(Api::CreateTopic, &create), Some(ErrorCode::TimedOut));
         let alter = AlterTopicRequest { name: "orders".to_owned(), ..AlterTopicRequest::default() };

@@ -217,7 +217,7 @@ impl ShardState {
     }
 
     /// Sends this node's cluster status to a peer.
-    pub(super) fn tell_standing(&mut self, peer: Peer) {
+    pub(super) fn send_cluster_status(&mut self, peer: Peer) {
         let has_data = self.has_metadata();
         // After a restart, the committed metadata may be unknown, but the existence of a cluster is known.
         let is_replica = self.store.partition(PartitionId::METADATA).is_some_and(|log| log.is_replicated());
@@ -234,7 +234,7 @@ impl ShardState {
     }
 
     /// Handles a peer's cluster status.
-    pub(super) fn handle_standing(&mut self, from: Peer, frame: &PeerFrame<'_>) {
+    pub(super) fn handle_cluster_status(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(standing) = frame::decode::<Standing>(frame.body) else { return };
         if let Some(founding) = self.cluster.as_mut().and_then(|cluster| cluster.founding.as_mut()) {
             founding.heard.insert(from.node, standing);
@@ -280,7 +280,7 @@ impl ShardState {
         }
         let Some(members) = founding.members(self.catalog.members()) else { return };
         let cluster = self.catalog.cluster().unwrap_or(self.identity.cluster_id);
-        self.log_unasked(&Change::Members { cluster, founder: me.node, members: members.clone() });
+        self.log_automatic_change(&Change::Members { cluster, founder: me.node, members: members.clone() });
         if self.cluster.as_ref().is_some_and(|cluster| cluster.is_changing) {
             self.log_lost_sole_replicas(&members);
         }

@@ -15,11 +15,11 @@ impl ShardState {
     /// Returns an error if a batch that needs replicas on other nodes would have to wait for their disks. Nothing is stored in that case.
     pub(crate) fn refuse_where_stuck(&self, partition: PartitionId) -> Option<PartError> {
         let is_stuck = self.cluster.as_ref().is_some_and(|cluster| cluster.replicas.is_stuck(partition));
-        is_stuck.then(|| self.refuse_without_room())
+        is_stuck.then(|| self.disk_full_error())
     }
 
     /// Returns the error for a batch that is rejected because of a full disk.
-    pub(crate) fn refuse_without_room(&self) -> PartError {
+    pub(crate) fn disk_full_error(&self) -> PartError {
         let full = self.full_disks();
         PartError::because(Reason::DiskFull, format!("{full}: records are refused until there is room"))
     }
@@ -27,7 +27,7 @@ impl ShardState {
     /// Returns the error for a batch whose acknowledgement has timed out.
     pub(crate) fn why_timed_out(&self) -> PartError {
         let is_stuck = self.cluster.as_ref().is_some_and(|cluster| cluster.replicas.has_stuck());
-        let unless = if self.store.is_log_held_up() {
+        let unless = if self.store.is_log_stalled() {
             "the broker stops"
         } else if is_stuck {
             "another node leads"
@@ -42,7 +42,7 @@ impl ShardState {
 
     /// Describes the full disks that this shard knows of.
     fn full_disks(&self) -> String {
-        let here = self.store.lacks_disk_room().then_some(self.identity.node);
+        let here = self.store.lacks_disk_space().then_some(self.identity.node);
         let others = self.cluster.iter().flat_map(|cluster| cluster.replicas.full_disks());
         let full: BTreeSet<NodeId> = others.chain(here).collect();
         let full: Vec<NodeId> = full.into_iter().collect();
@@ -68,7 +68,7 @@ mod tests {
     fn producers_are_told_whose_disks_are_full() {
         let host = ShardHost::new(config(ShardId(0), 1));
         let told = |host: &ShardHost| {
-            let PartError { reason, message, .. } = host.state.refuse_without_room();
+            let PartError { reason, message, .. } = host.state.disk_full_error();
             assert_eq!(reason, Reason::DiskFull);
             message.unwrap()
         };

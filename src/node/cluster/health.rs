@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use ringmain_metadata::catalog::{Catalog, Topic};
-use ringmain_metadata::health::{leaderless_words, under_replicated_message};
+use ringmain_metadata::health::{leaderless_message, under_replicated_message};
 use ringmain_shard::replica::status::NodeBehind;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::ids::{NodeId, PartitionId, ShardId};
@@ -22,7 +22,7 @@ use crate::host::components::ShardState;
 use crate::peer::{Kind, Peer, PeerFrame, PeerStatus, encode};
 
 /// Interval between two checks.
-const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
+const POLLED_EVERY: Duration = Duration::from_secs(1);
 /// Problems that resolve within this time, such as node starts and elections, are not logged.
 const REPORT_AFTER: Duration = Duration::from_secs(4);
 /// Minimum interval between two log lines about the same problem.
@@ -37,20 +37,20 @@ const CLOCK_OFF_MS_MAX: u64 = 10_000;
 pub(crate) struct Watch {
     looked_at: Option<Mono>,
     clock_sent: Option<Mono>,
-    clocks: BTreeMap<NodeId, HeardClock>,
+    clocks: BTreeMap<NodeId, PeerClock>,
     standing: BTreeMap<Condition, Standing>,
     pub(super) reports: SyncReports,
 }
 
 /// The measured clock offset of another node.
 #[derive(Clone, Copy, Debug)]
-struct HeardClock {
+struct PeerClock {
     heard: Mono,
     /// How many milliseconds it was ahead in the latest measurement and in the one before.
     ahead: [i64; 2],
 }
 
-impl HeardClock {
+impl PeerClock {
     /// Adds a measurement of how far the clock is ahead. A delayed message understates the offset, and after a network partition several
     /// arrive at once: together they count as the least delayed one.
     fn hear(before: Option<Self>, now: Mono, ahead: i64) -> Self {
@@ -85,7 +85,7 @@ struct Standing {
 
 impl Watch {
     pub(super) fn deadline(&self) -> Option<Mono> {
-        self.looked_at.map(|looked_at| looked_at + LOOKED_AT_EVERY)
+        self.looked_at.map(|looked_at| looked_at + POLLED_EVERY)
     }
 
     /// Forgets a node that has left the cluster.
@@ -130,7 +130,7 @@ impl Watch {
 }
 
 /// Returns the message for topics that require more in-sync replicas than they have replicas.
-fn in_sync_words(catalog: &Catalog) -> Option<String> {
+fn min_in_sync_message(catalog: &Catalog) -> Option<String> {
     let mut problems = catalog.topics().filter_map(Topic::in_sync_problem);
     let first = problems.next()?;
     Some(match problems.count() {
@@ -143,17 +143,17 @@ impl ShardHost {
     /// Checks for problems once a second, and logs those that have persisted.
     pub(crate) fn watch_cluster(&mut self, now: Now) {
         let Some(cluster) = &mut self.state.cluster else { return };
-        if cluster.watch.looked_at.is_some_and(|looked_at| now.mono < looked_at + LOOKED_AT_EVERY) {
+        if cluster.watch.looked_at.is_some_and(|looked_at| now.mono < looked_at + POLLED_EVERY) {
             return;
         }
         cluster.watch.looked_at = Some(now.mono);
-        self.state.tell_time(now);
+        self.state.send_clock(now);
         rollout::send_report(self);
         let mut wrong = self.conditions();
         let shard = self.state.identity.shard;
         let (leaderless, under_replicated) = (self.state.leaderless(), self.state.under_replicated());
         if leaderless > 0 {
-            wrong.push((Condition::Leaderless, format!("shard {shard}: {}", leaderless_words(leaderless))));
+            wrong.push((Condition::Leaderless, format!("shard {shard}: {}", leaderless_message(leaderless))));
         }
         if under_replicated > 0 {
             let words = under_replicated_message(under_replicated, &self.state.nodes_behind());
@@ -176,7 +176,7 @@ impl ShardHost {
         };
         let quorum = self.state.lacks_quorum().map(|words| (Condition::NoQuorum, words));
         let further = self.state.further_nodes().map(|words| (Condition::FurtherNodes, words));
-        let in_sync = in_sync_words(&self.state.catalog).map(|words| (Condition::InSyncMin, words));
+        let in_sync = min_in_sync_message(&self.state.catalog).map(|words| (Condition::InSyncMin, words));
         let clocks = cluster.watch.clocks.keys().filter_map(|&node| {
             let off = cluster.watch.clock_off(node)?;
             let (span, side) = (span(off.unsigned_abs()), if off > 0 { "ahead of" } else { "behind" });
@@ -200,7 +200,7 @@ impl ShardHost {
             broker_version: env!("CARGO_PKG_VERSION").to_owned(),
             shards: self.state.identity.shards,
             reachable: true,
-            kafka_address: self.written_kafka_address(self.state.identity.node),
+            kafka_address: self.formatted_kafka_address(self.state.identity.node),
         };
         let mut nodes = vec![here];
         let mut problems: Vec<String> = self.founding_problem().into_iter().collect();
@@ -215,7 +215,7 @@ impl ShardHost {
                 broker_version: status.software,
                 shards: status.shards,
                 reachable,
-                kafka_address: self.written_kafka_address(status.node),
+                kafka_address: self.formatted_kafka_address(status.node),
             });
         }
         let now = self.state.cluster.as_ref().map_or(Mono::default(), |cluster| cluster.now);
@@ -245,8 +245,8 @@ impl ShardState {
     }
 
     /// Returns how often a replica of a partition that this shard leads has left the in-sync set.
-    pub(crate) fn copies_left_sync(&self) -> u64 {
-        self.cluster.as_ref().map_or(0, |cluster| cluster.replicas.copies_left_sync())
+    pub(crate) fn isr_shrinks(&self) -> u64 {
+        self.cluster.as_ref().map_or(0, |cluster| cluster.replicas.isr_shrinks())
     }
 
     /// Returns the number of local followers that lack records, including the metadata log.
@@ -315,7 +315,7 @@ impl ShardState {
     }
 
     /// Sends this node's wall clock time to its peers, if that is due.
-    fn tell_time(&mut self, now: Now) {
+    fn send_clock(&mut self, now: Now) {
         let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };
         let is_early = cluster.watch.clock_sent.is_some_and(|sent| now.mono < sent + CLOCK_SENT_EVERY);
         if is_early || self.identity.shard != ShardId(0) {
@@ -334,7 +334,7 @@ impl ShardState {
         let off = wall.get().saturating_sub(now.wall.get());
         if let Some(cluster) = &mut self.cluster {
             let before = cluster.watch.clocks.get(&from.node).copied();
-            cluster.watch.clocks.insert(from.node, HeardClock::hear(before, now.mono, off));
+            cluster.watch.clocks.insert(from.node, PeerClock::hear(before, now.mono, off));
         }
     }
 
@@ -384,7 +384,7 @@ mod tests {
     const START: Mono = Mono(9_000_000_000);
 
     #[test]
-    fn what_lasts_is_told_once_a_minute_and_its_end_is_noticed() {
+    fn lasting_problem_is_logged_once_a_minute_and_its_end_is_noticed() {
         let mut watch = Watch::default();
         let wrong = || vec![(Condition::NoQuorum, "no quorum".to_owned())];
         assert_eq!(watch.handle(START, wrong()), (Vec::new(), 0));
@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_can_take_nothing_is_named_and_others_like_it_are_counted() {
+    fn unwritable_topic_is_named_and_further_ones_are_counted() {
         let mut catalog = Catalog::default();
         let mut told = |id, name: &str, needed: &str| {
             catalog.apply(&Change::CreateTopic {
@@ -410,7 +410,7 @@ mod tests {
                     value: needed.to_owned(),
                 }],
             });
-            in_sync_words(&catalog)
+            min_in_sync_message(&catalog)
         };
         assert_eq!(told(1, "orders", "3"), None);
         let first = told(2, "payments", "4").unwrap();
@@ -420,10 +420,10 @@ mod tests {
     }
 
     #[test]
-    fn messages_that_a_cut_has_held_up_say_nothing_of_a_clock() {
+    fn messages_delayed_by_a_network_partition_do_not_indicate_clock_skew() {
         let mut clock = None;
         let mut hear = |seconds: u64, ahead| {
-            clock = Some(HeardClock::hear(clock, Mono(0) + Duration::from_secs(seconds), ahead));
+            clock = Some(PeerClock::hear(clock, Mono(0) + Duration::from_secs(seconds), ahead));
             clock.unwrap().ahead
         };
         assert_eq!(hear(5, 2), [2, 0]);
@@ -439,9 +439,9 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_is_off_when_it_was_twice() {
+    fn clock_skew_is_reported_after_two_samples() {
         let mut watch = Watch::default();
-        let heard = |ahead| HeardClock { heard: Mono(0), ahead };
+        let heard = |ahead| PeerClock { heard: Mono(0), ahead };
         watch.clocks.insert(NodeId(2), heard([-3_600_000, 3]));
         assert_eq!(watch.clock_off(NodeId(2)), None, "it may have stood still");
         assert_eq!(watch.clock_difference_ms(), 3);

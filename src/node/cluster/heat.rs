@@ -13,7 +13,7 @@ use super::remote::RemoteRequest;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::{RequestNumber, ShardReport};
-use crate::hot::host::heat_here;
+use crate::hot::host::local_heat;
 use crate::peer::{Kind, Peer, PeerFrame, encode};
 
 /// How long to wait for a node. Health checks use this query too, and must respond quickly.
@@ -21,7 +21,7 @@ const ANSWERED_WITHIN: Duration = Duration::from_millis(500);
 
 impl ShardHost {
     /// Queries all shards of the other nodes that support it. Returns the number of responses to expect.
-    pub(crate) fn ask_heat(&mut self, number: RequestNumber) -> usize {
+    pub(crate) fn query_remote_heat(&mut self, number: RequestNumber) -> usize {
         let Some(links) = &self.state.links else { return 0 };
         let shards_of = |node| {
             (0..links.shards(node).unwrap_or(0)).map(move |shard| Peer { node, shard: ShardId(shard) })
@@ -33,9 +33,9 @@ impl ShardHost {
     }
 
     /// Handles another node's query.
-    pub(super) fn handle_heat_asked(&mut self, from: Peer, frame: &PeerFrame<'_>) {
+    pub(super) fn handle_heat_query(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(AskHeat { request }) = frame::decode(frame.body) else { return };
-        let body = HeatTold { request, heat: heat_here(self) };
+        let body = HeatTold { request, heat: local_heat(self) };
         if let Some(links) = &mut self.state.links {
             // If the link is down, the other node has abandoned the request.
             let _ = links.send(from, encode(Kind::HeatTold, &body, []));
@@ -49,7 +49,7 @@ impl ShardHost {
     }
 
     /// Completes a query of this shard with its result, or with `None` if there was no response.
-    pub(super) fn handle_heat_told(&mut self, request: u64, heat: Option<ShardHeat>) {
+    pub(super) fn complete_heat_query(&mut self, request: u64, heat: Option<ShardHeat>) {
         let is_requested = |request: &RemoteRequest| matches!(request, RemoteRequest::Heat(_));
         let pending =
             self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_requested));

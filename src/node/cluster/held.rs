@@ -17,7 +17,7 @@ use crate::host::components::ShardState;
 use crate::peer::{Kind, Peer, PeerFrame, encode};
 
 /// Interval between two checks; tombstones are retained far longer.
-const LOOKED_AT_EVERY: Duration = Duration::from_secs(10);
+const POLLED_EVERY: Duration = Duration::from_secs(10);
 /// Maximum number of partitions per frame.
 const HELD_MAX: usize = 16_384;
 
@@ -25,7 +25,7 @@ impl ShardState {
     /// Checks the progress of the replicas of the compacted partitions that this shard leads, and notifies them.
     pub(super) fn poll_held(&mut self, now: Mono) {
         let Some(cluster) = self.cluster.as_mut().filter(|cluster| cluster.held_due <= now) else { return };
-        cluster.held_due = now + LOOKED_AT_EVERY;
+        cluster.held_due = now + POLLED_EVERY;
         let Some(cluster) = &self.cluster else { return };
         let is_compacted = |id: PartitionId| {
             let topic = self.catalog.topic_of(id);

@@ -13,7 +13,7 @@ use crate::host::requester::Requester;
 
 /// How fresh this node's mapping from names to topics is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Knowledge {
+pub(crate) enum MetadataFreshness {
     /// The node has a [lease](super::lease), so it has no topic whose deletion was acknowledged.
     Recent,
     /// The node has lost its lease and its controller, while a majority may still be making changes. Clients should use another node.
@@ -24,7 +24,7 @@ pub(crate) enum Knowledge {
     Alone,
 }
 
-impl Knowledge {
+impl MetadataFreshness {
     /// Whether other nodes may know that one of this node's topics was deleted.
     pub(crate) const fn is_stale(self) -> bool {
         matches!(self, Self::CutOff | Self::Behind)
@@ -44,25 +44,25 @@ impl ShardState {
     }
 
     /// Returns how far the local topic metadata can be trusted.
-    pub(crate) fn knowledge(&self) -> Knowledge {
-        let Some(cluster) = &self.cluster else { return Knowledge::Recent };
+    pub(crate) fn knowledge(&self) -> MetadataFreshness {
+        let Some(cluster) = &self.cluster else { return MetadataFreshness::Recent };
         if cluster.replicas.has_just_woken() && self.catalog.members().len() > 1 {
-            Knowledge::Behind
+            MetadataFreshness::Behind
         } else if self.has_lease() {
-            Knowledge::Recent
+            MetadataFreshness::Recent
         } else if cluster.lease.is_alone() {
-            Knowledge::Alone
+            MetadataFreshness::Alone
         } else if cluster.lease.was_held() && cluster.leaders.of(PartitionId::METADATA).is_none() {
-            Knowledge::CutOff
+            MetadataFreshness::CutOff
         } else {
-            Knowledge::Behind
+            MetadataFreshness::Behind
         }
     }
 
     /// Updates the freshness of the metadata for the current time.
     pub(super) fn note_age(&mut self, now: Mono) {
         self.note_request_time(now);
-        let is_behind = self.knowledge() == Knowledge::Behind;
+        let is_behind = self.knowledge() == MetadataFreshness::Behind;
         if let Some(cluster) = &mut self.cluster {
             cluster.behind_since = is_behind.then(|| cluster.behind_since.unwrap_or(now));
         }
@@ -70,7 +70,7 @@ impl ShardState {
 
     /// Returns until when requests wait for the metadata, while this node is behind.
     pub(super) fn caught_up_by(&self, now: Mono, span: Duration) -> Option<Mono> {
-        let cluster = self.cluster.as_ref().filter(|_| self.knowledge() == Knowledge::Behind)?;
+        let cluster = self.cluster.as_ref().filter(|_| self.knowledge() == MetadataFreshness::Behind)?;
         Some(cluster.behind_since.unwrap_or(now) + span).filter(|&due| now < due)
     }
 }

@@ -4,7 +4,7 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
-use ringmain_shard::replica::leadership_check::{Attendance, RollCall};
+use ringmain_shard::replica::leadership_check::{Attendance, LeadershipCheck};
 use ringmain_shard::store::Store;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::PartitionId;
@@ -24,7 +24,7 @@ pub(crate) struct Released<T> {
 
 /// Responses that wait for leadership confirmation, oldest first for each partition.
 #[derive(Debug)]
-pub(crate) struct Uncertain<T>(BTreeMap<PartitionId, VecDeque<(RollCall, Mono, T)>>);
+pub(crate) struct Uncertain<T>(BTreeMap<PartitionId, VecDeque<(LeadershipCheck, Mono, T)>>);
 
 impl<T> Default for Uncertain<T> {
     fn default() -> Self {
@@ -55,7 +55,9 @@ impl<T> Uncertain<T> {
         else {
             return Some(Released { answer, holds: store.partition(id).is_some() });
         };
-        let Some(call) = replicas.call_roll(id) else { return Some(Released { answer, holds: false }) };
+        let Some(call) = replicas.start_leadership_check(id) else {
+            return Some(Released { answer, holds: false });
+        };
         if replicas.attendance(call, store) == Attendance::Leads {
             return Some(Released { answer, holds: true });
         }

@@ -11,7 +11,7 @@ use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, ShardId, TopicId};
 use super::Cluster;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
-use crate::metadata::messages::MetadataPost;
+use crate::metadata::messages::MetadataMessage;
 
 /// The number of deleted topics that are remembered.
 const DELETED_MAX: usize = 1_000;
@@ -103,7 +103,7 @@ impl ShardHost {
         let others =
             (0..self.state.identity.shards).map(ShardId).filter(|&shard| shard != self.state.identity.shard);
         for to in others {
-            self.peers.metadata_post.push(to, MetadataPost::Leaders { changes: changes.clone() });
+            self.peers.metadata_outbox.push(to, MetadataMessage::Leaders { changes: changes.clone() });
         }
     }
 }
@@ -177,11 +177,11 @@ impl ShardState {
 
     /// Returns the error for an unknown topic, with a message.
     pub(crate) fn refuse_unknown_topic(&self, name: &str) -> Refusal {
-        self.refuse_to_judge().unwrap_or_else(|| unknown_topic(name))
+        self.refuse_if_metadata_stale().unwrap_or_else(|| unknown_topic(name))
     }
 
     /// Returns why this node cannot confirm that a topic does not exist; `None` if it can.
-    pub(crate) fn refuse_to_judge(&self) -> Option<Refusal> {
+    pub(crate) fn refuse_if_metadata_stale(&self) -> Option<Refusal> {
         let has_controller = |cluster: &Cluster| cluster.leaders.of(PartitionId::METADATA).is_some();
         let message = if !self.is_outside_cluster() && self.cluster.as_ref().is_some_and(has_controller) {
             "this node is still learning the topics of its cluster, and may not know all of them; try again"
@@ -217,7 +217,7 @@ impl ShardState {
         if let Some(cluster) = &mut self.cluster {
             cluster.leaders.note_current();
             for (id, leader) in cluster.held_back.take().into_iter().flatten() {
-                cluster.replicas.ask_again(id, leader);
+                cluster.replicas.prompt_leader_resend(id, leader);
             }
         }
     }
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_said_late_of_a_deleted_topic_is_not_kept() {
+    fn late_updates_for_a_deleted_topic_are_dropped() {
         let partition = |index| PartitionId::new(TopicId([1; 16]), PartitionIndex(index));
         let change = |index| LeaderChange {
             partition: partition(index),
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn topics_from_before_the_cluster_are_nobodys_until_their_node_is_known() {
+    fn topics_older_than_the_cluster_have_no_leader_until_their_node_is_known() {
         let this = Introduction { node: NodeId(1), ..Introduction::default() };
         let peer = PeerAddress { node: NodeId(2), host: "node-2".to_owned(), port: 33_092 };
         let mut host = ShardHost::new(testing::config(ShardId(0), 1)).linked(Links::new(this, vec![peer]));

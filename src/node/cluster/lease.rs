@@ -22,7 +22,7 @@ use ringmain_wire::peer::{LeaseGrant, LeaseRequest, SAFEGUARDS_VERSION};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
-use crate::metadata::messages::MetadataPost;
+use crate::metadata::messages::MetadataMessage;
 use crate::peer::{Kind, LinkEvent, Loss, Peer, PeerFrame, encode};
 
 /// How long a lease lasts, from the moment at which it was requested.
@@ -139,7 +139,7 @@ impl ShardHost {
     fn note_whether_alone(&mut self, now: Mono, controller: Option<NodeId>) {
         // An operator who bypasses authentication has taken charge of this node, and may need to get records out of it.
         let is_down = controller.is_none()
-            && (self.access.login_desk.logins.is_bypassed || self.state.is_majority_down());
+            && (self.access.login_manager.logins.is_bypassed || self.state.is_majority_down());
         let Some(Lease { status, renewal, .. }) =
             self.state.cluster.as_mut().map(|cluster| &mut cluster.lease)
         else {
@@ -151,10 +151,10 @@ impl ShardHost {
 
     fn publish_lease(&mut self) {
         let Some(cluster) = self.state.cluster.as_mut().filter(|_| self.life.is_serving()) else { return };
-        let status = LeaseStatus { demand: self.access.login_desk.logins.demand, ..cluster.lease.status };
+        let status = LeaseStatus { demand: self.access.login_manager.logins.demand, ..cluster.lease.status };
         if core::mem::replace(&mut cluster.lease.renewal.published, status) != status {
             for shard in 1..self.state.identity.shards {
-                self.peers.metadata_post.push(ShardId(shard), MetadataPost::Lease(status));
+                self.peers.metadata_outbox.push(ShardId(shard), MetadataMessage::Lease(status));
             }
         }
     }

@@ -6,7 +6,7 @@ use ringmain_metadata::controller::Refusal;
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Mono;
 
-use super::knowledge::Knowledge;
+use super::knowledge::MetadataFreshness;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 
@@ -57,7 +57,7 @@ impl ShardState {
         } else {
             cluster.leaders.have_caught_up() && !cluster.replicas.has_just_woken()
         };
-        self.refuse_to_judge().filter(|_| !knows_all || self.knowledge().is_stale())
+        self.refuse_if_metadata_stale().filter(|_| !knows_all || self.knowledge().is_stale())
     }
 
     /// Whether a Kafka request for all topics must wait, along with the connection's later requests. No error makes all clients retry, and
@@ -65,7 +65,7 @@ impl ShardState {
     pub(crate) fn must_wait_for_topics(&mut self, now: Mono, connection: ConnectionId) -> bool {
         let must_wait = self.refuse_to_list().is_some();
         // If this node is cut off, its client should switch to another node immediately.
-        let due = if self.knowledge() == Knowledge::CutOff { now } else { now + TOPIC_WAIT_MAX };
+        let due = if self.knowledge() == MetadataFreshness::CutOff { now } else { now + TOPIC_WAIT_MAX };
         if let Some(cluster) = self.cluster.as_mut().filter(|_| must_wait) {
             cluster.listings.entry(connection).or_insert(due);
         }

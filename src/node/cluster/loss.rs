@@ -16,7 +16,7 @@ use tracing::warn;
 use super::founding::{Founding, named};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
-use crate::metadata::messages::MetadataPost;
+use crate::metadata::messages::MetadataMessage;
 
 /// Once the metadata log has had a leader for this long, all partitions that can elect one have done so, and the metadata lists all new
 /// disks.
@@ -116,7 +116,7 @@ impl ShardHost {
         warn!("all other nodes have new disks, and {given}: this one goes on with what it has{remedy}");
         self.state.note_recovery();
         for shard in 1..self.state.identity.shards {
-            self.peers.metadata_post.push(ShardId(shard), MetadataPost::Forgo);
+            self.peers.metadata_outbox.push(ShardId(shard), MetadataMessage::Forgo);
         }
         self.state.abandon_lost_replicas();
     }
@@ -149,7 +149,7 @@ impl ShardHost {
         warn!("{}, and partitions of this node have no leader{}", accepted.words(), accepted.remedy());
         self.state.note_recovery();
         for shard in 1..self.state.identity.shards {
-            self.peers.metadata_post.push(ShardId(shard), MetadataPost::Inherit);
+            self.peers.metadata_outbox.push(ShardId(shard), MetadataMessage::Inherit);
         }
         self.state.inherit_partitions();
     }
@@ -209,7 +209,7 @@ impl ShardState {
     }
 
     /// Logs the local replicas that do not continue despite --accept-loss, because another node has more records.
-    pub(super) fn tell_ahead(&mut self) {
+    pub(super) fn log_nodes_ahead(&mut self) {
         let Some(cluster) = &mut self.cluster else { return };
         let mut ahead: BTreeMap<NodeId, Vec<String>> = BTreeMap::new();
         while let Some((id, node)) = cluster.replicas.poll_ahead() {
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_node_goes_on_alone_only_where_people_accept_that_and_nobody_else_has_anything() {
+    fn last_node_continues_alone_only_if_loss_is_accepted_and_no_other_has_data() {
         assert!(goes_on(true, false, true));
         assert!(!goes_on(false, false, true));
         assert!(!goes_on(true, true, true));
@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_whose_majority_is_lost_goes_on_although_the_cluster_has_one() {
+    fn partition_that_lost_its_majority_continues_although_the_cluster_has_one() {
         assert!(partition_goes_on(true, true, true));
         assert!(!partition_goes_on(false, true, true));
         assert!(!partition_goes_on(true, false, true), "its voters are all there");
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn people_are_told_whose_disks_are_new_and_what_they_can_do() {
+    fn operators_learn_which_disks_are_new_and_what_to_do() {
         let peer = |node| PeerAddress { node: NodeId(node), host: "broker".to_owned(), port: 1 };
         let links = Links::new(this(), vec![peer(2), peer(3)]);
         let mut host = ShardHost::new(config(ShardId(0), 1)).linked(links);

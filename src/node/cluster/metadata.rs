@@ -17,7 +17,7 @@ use super::lease::LEASE;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
-use crate::metadata::messages::MetadataPost;
+use crate::metadata::messages::MetadataMessage;
 
 /// Changes are small and never compressed.
 const DECOMPRESSED_BYTES_MAX: usize = 1 << 20;
@@ -61,22 +61,22 @@ impl ShardHost {
         for topic in topics {
             let partitions =
                 self.state.catalog.by_id(topic).into_iter().flat_map(|topic| topic.partition_ids());
-            partitions.collect::<Vec<_>>().into_iter().for_each(|id| self.take_up(id));
+            partitions.collect::<Vec<_>>().into_iter().for_each(|id| self.set_up_partition(id));
             self.state.set_limits(topic);
         }
         self.state.want_members();
-        self.state.ask_for_level();
+        self.state.require_catalog_level();
         // No peer is connected yet, so there is nothing to close.
-        self.state.guard_peer_port(self.access.login_desk.logins.demand, &mut Effects::new());
+        self.state.guard_peer_port(self.access.login_manager.logins.demand, &mut Effects::new());
     }
 
     /// Sets up a partition on this shard: as a replica, as the only replica, or not at all.
-    pub(crate) fn take_up(&mut self, id: PartitionId) {
+    pub(crate) fn set_up_partition(&mut self, id: PartitionId) {
         if self.state.owner(id) != self.state.identity.shard {
             return;
         }
         if self.state.catalog.placed(id).is_some() {
-            return self.take_up_moved(id);
+            return self.set_up_moved_partition(id);
         }
         let copies = self.state.catalog.copies(id);
         let is_here = copies.contains(&self.state.identity.node);
@@ -137,11 +137,11 @@ impl ShardHost {
         cluster.is_changing = false;
         changes.iter().for_each(|(at, change)| self.apply_late(change, *at, effects));
         for shard in (1..self.state.identity.shards).filter(|_| !changes.is_empty()) {
-            let line = MetadataPost::Follow { changes: changes.clone() };
-            self.peers.metadata_post.push(ShardId(shard), line);
+            let line = MetadataMessage::Follow { changes: changes.clone() };
+            self.peers.metadata_outbox.push(ShardId(shard), line);
         }
-        self.poll_metadata_post(effects);
-        self.tell_decided(effects);
+        self.poll_metadata_outbox(effects);
+        self.deliver_remote_decisions(effects);
     }
 
     /// On shard 0: notifies all shards once the decisions from before the controller was heard are applied. They receive the notice after
@@ -160,18 +160,18 @@ impl ShardHost {
         }
         self.state.note_current();
         for shard in 1..self.state.identity.shards {
-            self.peers.metadata_post.push(ShardId(shard), MetadataPost::Current);
+            self.peers.metadata_outbox.push(ShardId(shard), MetadataMessage::Current);
         }
     }
 
     /// Delivers the decisions of another node's controller whose metadata has been applied locally.
-    pub(super) fn tell_decided(&mut self, effects: &mut Effects<Mail>) {
+    pub(super) fn deliver_remote_decisions(&mut self, effects: &mut Effects<Mail>) {
         let Some(cluster) = &mut self.state.cluster else { return };
         let applied = cluster.applied;
         let due: Vec<Decided> =
             cluster.decided.extract_if(.., |decided| decided.metadata <= applied).collect();
         for Decided { origin, decision, .. } in due {
-            self.tell_decision(origin, decision, effects);
+            self.send_decision(origin, decision, effects);
         }
     }
 }
@@ -216,12 +216,12 @@ impl ShardState {
         if self.cluster.as_ref().is_some_and(|cluster| leads(cluster) && is_current(cluster))
             && let Some(change) = self.catalog.group_settings()
         {
-            self.log_unasked(&change);
+            self.log_automatic_change(&change);
         }
     }
 
     /// Appends an automatic change to the metadata log. It is applied like any other once committed.
-    pub(super) fn log_unasked(&mut self, change: &Change) {
+    pub(super) fn log_automatic_change(&mut self, change: &Change) {
         let mut builder = BatchBuilder::new(Codec::None);
         builder.append(TimestampMs(0), None, Some(&change.encode()), &[]);
         let batch = builder.finish().expect("a change is small");
@@ -252,7 +252,7 @@ mod tests {
     use crate::peer::{Introduction, Links};
 
     #[test]
-    fn no_shard_says_that_a_topic_is_missing_before_it_knows_what_was_decided_while_its_node_was_away() {
+    fn no_shard_reports_a_topic_missing_before_its_node_has_caught_up() {
         let (mut node, voters) = follower();
         let entries = vec![
             Entry::EpochStart { epoch: LeaderEpoch(4), voters },
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn older_nodes_get_all_settings_of_groups_behind_a_change_of_one() {
+    fn older_nodes_get_all_group_settings_after_a_change_of_one() {
         let this = Introduction { node: NodeId(1), ..Introduction::default() };
         let mut node = TestNode::new(1, |host| host.linked(Links::new(this.clone(), Vec::new())));
         // Alone, it founds a cluster of one.
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_says_of_a_new_partition_that_it_is_there_and_empty() {
+    fn log_records_that_a_new_partition_exists_and_is_empty() {
         let this = Introduction { node: NodeId(1), ..Introduction::default() };
         let mut node = TestNode::new(1, |host| {
             let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);

@@ -209,18 +209,18 @@ impl ShardHost {
         }
         match frame.kind {
             Kind::Copies => self.handle_replication_frame(now.mono, from, frame, effects),
-            Kind::Standing => self.state.handle_standing(from, frame),
-            Kind::Produce => self.handle_produce_on(now, from, frame, effects),
+            Kind::Standing => self.state.handle_cluster_status(from, frame),
+            Kind::Produce => self.handle_forwarded_produce(now, from, frame, effects),
             Kind::Produced => self.handle_forwarded_produce_response(now.mono, frame, effects),
             Kind::Decide => self.handle_decide(from, frame),
-            Kind::Decided => self.handle_decided_on(frame, effects),
-            Kind::Find => self.handle_find_on(from, frame, effects),
+            Kind::Decided => self.handle_remote_decision(frame, effects),
+            Kind::Find => self.handle_forwarded_lookup(from, frame, effects),
             Kind::Found => self.handle_forwarded_lookup_response(frame, effects),
             Kind::Read => self.handle_read_on(now, from, frame, effects),
             Kind::Records => self.handle_records_on(frame, effects),
             Kind::AskReplicas => self.state.handle_replicas_query(from, frame),
             Kind::Replicas => self.handle_replicas_report(frame),
-            Kind::AskHeat => self.handle_heat_asked(from, frame),
+            Kind::AskHeat => self.handle_heat_query(from, frame),
             Kind::HeatTold => self.handle_heat_report(frame),
             Kind::PaceTold => handle_peer_throttle_rate(self, now.mono, from, frame),
             Kind::SyncReport => cluster.watch.reports.handle_report(now.mono, from, frame),
@@ -264,8 +264,8 @@ impl ShardHost {
     /// Handles a change in the state of the link to another node.
     pub(crate) fn handle_link_event(&mut self, now: Mono, event: LinkEvent, effects: &mut Effects<Mail>) {
         if let LinkEvent::Up { peer, .. } = event {
-            self.state.tell_remembered(peer);
-            self.state.take_restarts_back(peer);
+            self.state.send_remembered_progress(peer);
+            self.state.drop_queued_restarts(peer);
         }
         let Some(cluster) = &mut self.state.cluster else { return };
         cluster.lease.handle_link_event(&event);
@@ -274,10 +274,10 @@ impl ShardHost {
                 cluster.replicas.handle_heard(now, peer);
                 cluster.replicas.handle_connected(peer);
                 cluster.watch.reports.handle_connected();
-                self.state.tell_standing(peer);
-                self.tell_announcements(peer);
-                self.state.tell_driver(peer);
-                self.state.tell_site(peer);
+                self.state.send_cluster_status(peer);
+                self.send_announcements(peer);
+                self.state.send_driver_report(peer);
+                self.state.send_site(peer);
                 self.report_auth_mode(peer);
             }
             LinkEvent::Lost { peer, loss } => {
@@ -320,7 +320,7 @@ impl ShardHost {
             let name = self.state.catalog.name_of(id);
             tracing::info!("the replica of {name} on this node has been restored from the other replicas");
         }
-        self.state.tell_ahead();
+        self.state.log_nodes_ahead();
         self.poll_leaders();
         // A request that waits for a change of this node's controller applies that change itself.
         self.handle_store(now, effects);
@@ -335,7 +335,7 @@ impl ShardHost {
         {
             cluster.logged = cluster.applied;
         }
-        self.look_for_echoes(now, effects);
+        self.poll_echoes(now, effects);
         self.poll_forwarded(now, effects);
         self.state.poll_held(now);
     }
@@ -381,7 +381,7 @@ impl ShardState {
             return;
         }
         cluster.beaten = Some(now);
-        let is_full = self.store.lacks_disk_room();
+        let is_full = self.store.lacks_disk_space();
         for peer in links.connected() {
             // A link whose queue is full has enough other traffic to act as a heartbeat.
             let _ = links.send(peer, encode(Kind::Alive, &(), []));
@@ -392,7 +392,7 @@ impl ShardState {
                 let _ = links.send(peer, encode(Kind::GivenUp, &(), []));
             }
         }
-        self.tell_reached();
+        self.send_disk_progress();
     }
 
     /// Returns the shard of another node that owns a partition there.

@@ -18,14 +18,14 @@ pub(super) fn number_of(reason: Reason) -> u16 {
 
 /// Whether the flag for too few replicas is sent along with the code.
 pub(super) const fn lacks_replicas(reason: Reason) -> bool {
-    matches!(reason, Reason::NeverEnoughCopies | Reason::TooFewReplicas | Reason::StoredOnTooFewReplicas)
+    matches!(reason, Reason::MinIsrUnsatisfiable | Reason::TooFewReplicas | Reason::StoredOnTooFewReplicas)
 }
 
 /// Returns the reason for a code that was received with the flag for too few replicas.
 pub(super) const fn of_too_few_replicas(reason: Reason) -> Reason {
     match reason {
         Reason::TimedOut => Reason::StoredOnTooFewReplicas,
-        Reason::InvalidConfig => Reason::NeverEnoughCopies,
+        Reason::InvalidConfig => Reason::MinIsrUnsatisfiable,
         _ => Reason::TooFewReplicas,
     }
 }
@@ -82,7 +82,7 @@ mod tests {
         for (reason, _) in OWN {
             assert_eq!(reason_of(number_of(reason)), Some(reason));
         }
-        for reason in [Reason::NeverEnoughCopies, Reason::TooFewReplicas, Reason::StoredOnTooFewReplicas] {
+        for reason in [Reason::MinIsrUnsatisfiable, Reason::TooFewReplicas, Reason::StoredOnTooFewReplicas] {
             let told = reason_of(number_of(reason)).filter(|_| lacks_replicas(reason));
             assert_eq!(told.map(of_too_few_replicas), Some(reason));
         }

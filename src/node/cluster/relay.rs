@@ -12,12 +12,12 @@ use ringmain_wire::native::hot::ShardHeat;
 
 use super::remote::{RemoteRequest, requesting_shard_of};
 use crate::host::ShardHost;
-use crate::metadata::messages::MetadataPost;
+use crate::metadata::messages::MetadataMessage;
 use crate::peer::Peer;
 
 /// A relay message in an envelope between shards.
 #[derive(Debug)]
-pub enum RelayPost {
+pub enum RelayMail {
     /// A frame to send to another node.
     Carry {
         /// The destination.
@@ -55,8 +55,8 @@ impl ShardHost {
         let can = links.reaches(to.node) && self.life.is_serving();
         if can {
             self.peers
-                .metadata_post
-                .push(carrier, MetadataPost::Relay(RelayPost::Carry { to, request, frame }));
+                .metadata_outbox
+                .push(carrier, MetadataMessage::Relay(RelayMail::Carry { to, request, frame }));
         }
         can
     }
@@ -98,12 +98,12 @@ impl ShardHost {
         match relayed {
             Relayed::Replicas(partitions) => self.complete_replicas_query(request, partitions),
             Relayed::Group(frame) => self.complete_forwarded_group_request(request, frame),
-            Relayed::Heat(heat) => self.handle_heat_told(request, Some(heat)),
+            Relayed::Heat(heat) => self.complete_heat_query(request, Some(heat)),
             Relayed::Unanswered => {
                 // Treat it as an empty response. The number matches only one of these kinds.
                 self.complete_replicas_query(request, Vec::new());
                 self.complete_forwarded_group_request(request, Bytes::new());
-                self.handle_heat_told(request, None);
+                self.complete_heat_query(request, None);
             }
         }
     }
@@ -111,19 +111,19 @@ impl ShardHost {
     /// Passes a result to the shard that made the request.
     pub(super) fn carry_back(&mut self, request: u64, relayed: Relayed) {
         self.peers
-            .metadata_post
-            .push(requesting_shard_of(request), MetadataPost::Relay(RelayPost::Back(request, relayed)));
+            .metadata_outbox
+            .push(requesting_shard_of(request), MetadataMessage::Relay(RelayMail::Back(request, relayed)));
     }
 
     /// Handles a relay message from another shard of this node.
-    pub(crate) fn handle_relay_post(&mut self, now: Mono, message: RelayPost) {
+    pub(crate) fn handle_relay_mail(&mut self, now: Mono, message: RelayMail) {
         let (Some(cluster), Some(links)) = (&mut self.state.cluster, &mut self.state.links) else { return };
         match message {
             // If the frame is lost, any request that depends on it times out.
-            RelayPost::Carry { to, request: None, frame } => {
+            RelayMail::Carry { to, request: None, frame } => {
                 let _ = links.send(to, frame);
             }
-            RelayPost::Carry { to, request: Some((request, due)), frame } => {
+            RelayMail::Carry { to, request: Some((request, due)), frame } => {
                 // Do not send a late request: its client may have continued through another node, and a stale commit would rewind its
                 // group.
                 let is_late = due <= now || cluster.replicas.reads_late(now);
@@ -133,7 +133,7 @@ impl ShardHost {
                     self.carry_back(request, Relayed::Unanswered);
                 }
             }
-            RelayPost::Back(request, relayed) => self.handle_relayed(request, relayed),
+            RelayMail::Back(request, relayed) => self.handle_relayed(request, relayed),
         }
     }
 }

@@ -139,7 +139,7 @@ impl RemoteRequests {
     }
 
     /// Returns the bytes of unacknowledged batches forwarded to `peer`.
-    pub(super) fn unanswered_bytes(&self, peer: Peer) -> u64 {
+    pub(super) fn unacknowledged_forwarded_bytes(&self, peer: Peer) -> u64 {
         self.produced_bytes.get(&peer).copied().unwrap_or(0)
     }
 
@@ -216,7 +216,7 @@ impl ShardHost {
                 self.handle_listed(sub_request, place, Err(Reason::NotLeader), effects);
             }
             RemoteRequest::Decide { origin, is_repeatable } => {
-                self.tell_decision(origin, Err(undecided(is_repeatable)), effects);
+                self.send_decision(origin, Err(undecided(is_repeatable)), effects);
             }
             RemoteRequest::Replicas(request) => {
                 self.handle_report(request, ShardReport::Replicas(Vec::new()));
@@ -275,16 +275,16 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_were_sent_on_count_for_their_shard_however_they_end() {
+    fn forwarded_bytes_are_accounted_to_their_shard_whatever_the_outcome() {
         let mut requests = RemoteRequests::new(0, ShardId(0));
         for (number, to, bytes) in [(1, 0, 100), (2, 0, 20), (3, 0, 3), (4, 1, 7)] {
             requests.insert(number, PEERS[to], Mono(number), RemoteRequest::Produce(Ticket(number), bytes));
         }
-        assert_eq!(PEERS.map(|peer| requests.unanswered_bytes(peer)), [123, 7]);
+        assert_eq!(PEERS.map(|peer| requests.unacknowledged_forwarded_bytes(peer)), [123, 7]);
         requests.take_late(Mono(1));
         requests.answer(2, |_| true);
         requests.take(|to, _| to == PEERS[1]);
-        assert_eq!(PEERS.map(|peer| requests.unanswered_bytes(peer)), [3, 0]);
+        assert_eq!(PEERS.map(|peer| requests.unacknowledged_forwarded_bytes(peer)), [3, 0]);
     }
 
     #[test]

@@ -183,10 +183,10 @@ impl Reading {
 
 impl ShardHost {
     /// Starts a sub-fetch for a client of this node.
-    pub(crate) fn fetch_share(&mut self, now: Mono, here: LocalFetch, effects: &mut Effects<Mail>) {
+    pub(crate) fn start_sub_fetch(&mut self, now: Mono, here: LocalFetch, effects: &mut Effects<Mail>) {
         self.adjust_first(here.places().map(|(partition, _)| partition));
         self.read_elsewhere(&here);
-        self.fetch_here(now, here, effects);
+        self.fetch_local(now, here, effects);
     }
 
     /// Requests from other nodes the remote records that a sub-fetch lacks.
@@ -252,7 +252,7 @@ impl ShardHost {
             telling: None,
             deadline: now.mono + wait,
         };
-        self.fetch_here(now.mono, here, effects);
+        self.fetch_local(now.mono, here, effects);
     }
 
     /// Handles the response to a remote read.
@@ -272,17 +272,17 @@ impl ShardHost {
         let is_read = |request: &RemoteRequest| matches!(request, RemoteRequest::Read(_));
         let asked = self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_read));
         if let Some(RemoteRequest::Read(place)) = asked {
-            self.settle_distant((request, place), told, frame.keep(frame.payload), effects);
+            self.complete_remote_read((request, place), told, frame.keep(frame.payload), effects);
         }
     }
 
     /// Fails a remote read that timed out or whose node is gone.
     pub(super) fn handle_unread(&mut self, request: u64, place: Place, effects: &mut Effects<Mail>) {
         let failed = FetchedPart::failed(Reason::NotLeader);
-        self.settle_distant((request, place), failed, Bytes::new(), effects);
+        self.complete_remote_read((request, place), failed, Bytes::new(), effects);
     }
 
-    fn settle_distant(
+    fn complete_remote_read(
         &mut self,
         asked: (u64, Place),
         told: FetchedPart,
@@ -292,14 +292,14 @@ impl ShardHost {
         let Some(cluster) = &mut self.state.cluster else { return };
         let until = cluster.now + TIMEOUT;
         for number in cluster.distant.answer(asked, told, batches, until) {
-            self.retry_fetch_here(number, effects);
+            self.retry_local_fetch(number, effects);
         }
     }
 }
 
 impl ShardState {
     /// Whether a partition exists and is read on other nodes: there is no local replica, or it may be being added or removed.
-    pub(crate) fn is_distant(&self, id: PartitionId) -> bool {
+    pub(crate) fn is_read_remotely(&self, id: PartitionId) -> bool {
         self.cluster.is_some()
             && match self.store.partition(id) {
                 Some(replica) => !replica.is_led_here() && self.catalog.layout().moving().contains(&id),
@@ -314,24 +314,24 @@ impl ShardState {
 
     /// Whether a sub-fetch reads a partition remotely. Only local clients' fetches do; other nodes request only what should be here.
     pub(crate) fn is_read_elsewhere(&self, here: &LocalFetch, id: PartitionId) -> bool {
-        matches!(here.asker, RequestSender::Shard(..)) && self.is_distant(id)
+        matches!(here.asker, RequestSender::Shard(..)) && self.is_read_remotely(id)
     }
 
     /// Returns the cached bytes of a remote partition.
-    pub(crate) fn distant_bytes(&self, part: &FetchPart) -> Result<usize, Reason> {
+    pub(crate) fn remote_cached_bytes(&self, part: &FetchPart) -> Result<usize, Reason> {
         let distant = self.cluster.as_ref().map(|cluster| &cluster.distant);
         distant.map_or(Ok(0), |distant| distant.readable((part.partition, part.offset)))
     }
 
     /// Registers a sub-fetch as waiting for remote reads.
-    pub(crate) fn wait_for_distant(&mut self, parts: &[Place], number: RequestNumber) {
+    pub(crate) fn wait_for_remote_reads(&mut self, parts: &[Place], number: RequestNumber) {
         if let Some(cluster) = &mut self.cluster {
             parts.iter().for_each(|&place| cluster.distant.wait(place, number));
         }
     }
 
     /// Takes the cached records of a remote partition.
-    pub(crate) fn take_distant(
+    pub(crate) fn take_remote_records(
         &mut self,
         part: &FetchPart,
         room: usize,
@@ -370,7 +370,7 @@ impl ShardState {
     }
 
     /// Evicts the cached records that were not taken in time.
-    pub(super) fn forget_unread(&mut self, now: Mono) {
+    pub(super) fn evict_expired_remote_reads(&mut self, now: Mono) {
         let Some(cluster) = &mut self.cluster else { return };
         let distant = &mut cluster.distant;
         if distant.due.is_none_or(|due| due > now) {
@@ -420,7 +420,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_waits_where_the_reader_comes_next() {
+    fn records_that_do_not_fit_are_kept_for_the_next_read() {
         let mut distant = RemoteReads::default();
         assert!(distant.lacks(place(3)));
         distant.ask(place(3), 1, LATER);
@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn all_who_wait_for_the_same_records_get_them() {
+    fn all_waiters_for_the_same_records_get_them() {
         let mut distant = RemoteReads::default();
         distant.ask(place(0), 1, LATER);
         distant.wait(place(0), 70);
@@ -452,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_are_told_once() {
+    fn errors_are_reported_once() {
         let mut distant = RemoteReads::default();
         distant.ask(place(3), 1, LATER);
         distant.wait(place(3), 70);

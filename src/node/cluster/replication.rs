@@ -23,12 +23,14 @@ const FRAME_BYTES: usize = 2 << 20;
 /// Maximum number of messages per frame.
 const FRAME_PARTS: usize = 4_096;
 /// Send queue bytes reserved for responses and other small frames, since a lost response may not be sent again.
-const LEFT_TO_OTHERS: usize = 64 << 10;
+const RESERVED_QUEUE_BYTES: usize = 64 << 10;
 /// Maximum number of messages queued for a node that has not been heard from yet, which never happens if it cannot reach this node.
 const UNHEARD_PARTS: usize = 4 * FRAME_PARTS;
 
-const _: () =
-    assert!(FRAME_BYTES_MAX_DEFAULT as usize + LEFT_TO_OTHERS < QUEUE_BYTES_MAX, "one batch always fits");
+const _: () = assert!(
+    FRAME_BYTES_MAX_DEFAULT as usize + RESERVED_QUEUE_BYTES < QUEUE_BYTES_MAX,
+    "one batch always fits"
+);
 
 impl ShardHost {
     /// Handles a frame of replication messages from another node.
@@ -70,7 +72,7 @@ impl ShardHost {
         if message.partition == PartitionId::METADATA && matches!(message.body, Body::Append(_)) {
             self.state.join();
         }
-        if self.gives_up_for(&message) || self.state.holds_back(&message) {
+        if self.abandons_data_for(&message) || self.state.holds_back(&message) {
             return;
         }
         let Some(cluster) = &mut self.state.cluster else { return };
@@ -94,7 +96,7 @@ impl ShardState {
 
     /// Drops the queued restart messages for a peer that has reconnected, possibly as a new process. They were decided for the previous
     /// process, and the new one may have forgotten more votes.
-    pub(super) fn take_restarts_back(&mut self, peer: Peer) {
+    pub(super) fn drop_queued_restarts(&mut self, peer: Peer) {
         self.queue_replication_messages();
         if let Some(messages) = self.cluster.as_mut().and_then(|cluster| cluster.backlog.get_mut(&peer)) {
             messages.retain(|message| !matches!(message.body, Body::Restart(_)));
@@ -116,7 +118,8 @@ impl ShardState {
                 messages.drain(..messages.len().saturating_sub(UNHEARD_PARTS));
             }
             while may_send && !messages.is_empty() {
-                let (parts, payload) = take_frame(messages, links.room(peer).saturating_sub(LEFT_TO_OTHERS));
+                let (parts, payload) =
+                    take_frame(messages, links.room(peer).saturating_sub(RESERVED_QUEUE_BYTES));
                 if parts.is_empty()
                     || links.send(peer, encode(Kind::Copies, &Copies { parts }, payload)).is_err()
                 {

@@ -13,7 +13,7 @@ use tracing::error;
 use super::{Cluster, Leaders};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
-use crate::metadata::messages::MetadataPost;
+use crate::metadata::messages::MetadataMessage;
 
 /// The message for operators.
 const GIVEN_UP: &str = "the cluster has gone on without the data directory of this node, as after `cluster recover`, so nothing \
@@ -22,14 +22,14 @@ const GIVEN_UP: &str = "the cluster has gone on without the data directory of th
 impl ShardHost {
     /// Describes for operators why the cluster has continued without this node's data, if it has.
     pub(super) fn given_up_problem(&self) -> Option<String> {
-        self.set_back_problem()
+        self.rollback_problem()
             .or_else(|| self.state.dismissed_problem())
             .or_else(|| self.state.is_given_up().then(|| GIVEN_UP.to_owned()))
     }
 
     /// On shard 0: abandons this node's data if the controller's log lacks changes that were committed, and so are applied here. Returns
     /// whether it did.
-    pub(super) fn gives_up_for(&mut self, message: &Message) -> bool {
+    pub(super) fn abandons_data_for(&mut self, message: &Message) -> bool {
         let has_diverged = message.partition == PartitionId::METADATA
             && self
                 .state
@@ -39,7 +39,7 @@ impl ShardHost {
         if has_diverged {
             error!("{GIVEN_UP}");
             for shard in 1..self.state.identity.shards {
-                self.peers.metadata_post.push(ShardId(shard), MetadataPost::GiveUp);
+                self.peers.metadata_outbox.push(ShardId(shard), MetadataMessage::GiveUp);
             }
             self.abandon_local_replicas();
         }
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn no_records_are_given_up_before_the_metadata_is_known_to_go_on() {
+    fn no_records_are_discarded_before_the_metadata_is_known_to_continue() {
         let (mut node, voters) = follower();
         let begun = |epoch| Entry::EpochStart { epoch: LeaderEpoch(epoch), voters: voters.clone() };
         let [first, second] = write_records(&mut node, &begun(4));
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn leaders_are_asked_for_what_was_passed_over_as_soon_as_the_metadata_is_known() {
+    fn leaders_are_asked_for_skipped_messages_once_the_metadata_is_known() {
         let (mut node, voters) = follower();
         let begun = |epoch| Entry::EpochStart { epoch: LeaderEpoch(epoch), voters: voters.clone() };
         let [_, second] = write_records(&mut node, &begun(4));
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_whose_cluster_has_gone_on_without_its_topics_says_so_and_shows_none() {
+    fn node_whose_cluster_continued_without_its_topics_reports_it_and_shows_none() {
         let (mut node, voters) = follower();
         let begun = |epoch| Entry::EpochStart { epoch: LeaderEpoch(epoch), voters: voters.clone() };
         // Whether each shard knows the topic, and what it says of one that it does not know.
@@ -180,7 +180,7 @@ mod tests {
                 (host.catalog().by_name("orders").is_some(), host.state.why_unknown())
             })
         };
-        let is_told = |node: &TestNode| {
+        let is_reported = |node: &TestNode| {
             let problems = node.shard(0).describe_cluster().problems;
             problems.iter().any(|problem| problem == GIVEN_UP)
         };
@@ -190,11 +190,11 @@ mod tests {
 
         // The next controller has the topic, too.
         hear(&mut node, 5, at(4, 1), vec![begun(5)], Offset(1));
-        assert_eq!((told(&node), is_told(&node)), ([(true, Reason::UnknownTopicOrPartition); 2], false));
+        assert_eq!((told(&node), is_reported(&node)), ([(true, Reason::UnknownTopicOrPartition); 2], false));
 
         // One that was the last to be left went on from before it.
         hear(&mut node, 100_005, at(4, 0), vec![begun(100_005)], Offset::ZERO);
-        assert_eq!((told(&node), is_told(&node)), ([(false, Reason::NotLeader); 2], true));
+        assert_eq!((told(&node), is_reported(&node)), ([(false, Reason::NotLeader); 2], true));
         let log = node.shard(0).store().partition(PartitionId::METADATA).unwrap();
         assert_eq!(
             (log.end(), node.shard(0).state.leaderless()),

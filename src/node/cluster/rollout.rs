@@ -63,7 +63,7 @@ pub(crate) fn counters(host: &ShardHost) -> Vec<Counter> {
         return host
             .state
             .growth
-            .is_claim_told
+            .is_claim_reported
             .then(|| counter(host.state.identity.node))
             .into_iter()
             .collect();
@@ -86,7 +86,7 @@ fn is_in_sync(host: &ShardHost) -> bool {
     host.life.is_serving()
         && !host.state.is_given_up()
         && !host.state.may_lack_topics()
-        && !host.state.store.lacks_disk_room()
+        && !host.state.store.lacks_disk_space()
         && !host.state.store.partitions().any(|partition| partition.is_replicated() && partition.is_damaged())
         && host.state.leaderless() == 0
         && host.state.under_replicated() == 0

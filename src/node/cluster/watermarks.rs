@@ -57,7 +57,7 @@ impl Watermarks {
 
 impl ShardState {
     /// For each partition that a sub-fetch waits on and that has a local follower, asks the leader to report when more is committed.
-    pub(crate) fn ask_for_watermarks(&mut self, places: &[(PartitionId, Offset)]) {
+    pub(crate) fn query_watermarks(&mut self, places: &[(PartitionId, Offset)]) {
         for &(partition, _) in places {
             let Some(cluster) = &self.cluster else { return };
             let copy = self.store.partition(partition).filter(|copy| !copy.is_led_here());
@@ -93,7 +93,7 @@ impl ShardState {
             cluster.replicas.handle_committed(partition, epoch, fetched.high_watermark, &mut self.store);
         } else if cluster.now >= requested_at + RENEWED_AFTER && self.store.is_watched(partition) {
             // Nothing was committed for the whole wait, and some fetches are still waiting.
-            self.ask_for_watermarks(&[(partition, offset)]);
+            self.query_watermarks(&[(partition, offset)]);
         }
         true
     }
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_for_longer_than_a_leader_does_has_it_asked_again() {
+    fn leader_is_queried_again_when_a_reader_waits_longer_than_the_leader() {
         let mut node = follower_of_a_record();
         fetch(&mut node, 0, 1);
         let asked = questions(&mut node);

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use bytes::{Buf, Bytes};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::partition::Partition;
-use ringmain_shard::partition::producers::Newcomers;
+use ringmain_shard::partition::producers::NewProducerPolicy;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::{Found, ProduceOutcome, Read, Store, Terms, Until};
 use ringmain_shard::time::Mono;
@@ -90,9 +90,14 @@ impl Log<'_> {
     ) -> ProduceOutcome {
         let header = BatchHeader::parse(batch).expect("a coordinator's own batch parses");
         let number = self.requests.insert(pending);
-        let terms = Terms { until: Until::Committed, newcomers: Newcomers::AtZero, enrolled };
-        let outcome =
-            self.store.produce_on(terms, self.partition, (&header, batch), None, Some(ticket(number, 0)));
+        let terms = Terms { until: Until::Committed, newcomers: NewProducerPolicy::AtZero, enrolled };
+        let outcome = self.store.produce_with_terms(
+            terms,
+            self.partition,
+            (&header, batch),
+            None,
+            Some(ticket(number, 0)),
+        );
         if outcome != ProduceOutcome::Waiting {
             self.requests.remove(number);
         }

@@ -17,8 +17,8 @@ use ringmain_shard::store::Read;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{LeaderEpoch, PartitionId, ShardId};
 
-use super::fetch_messages::FetchPost;
-use super::gathering::{Tallied, Tally, Telling};
+use super::fetch_messages::FetchMail;
+use super::gathering::{Tally, TallyAction, Telling};
 use super::list_offsets::check_epoch;
 use super::{FetchPart, FetchRequest, FetchedPart, PartError};
 use crate::data::permissions::refuse_records;
@@ -40,7 +40,7 @@ const SEGMENT_READS_MAX: usize = 4;
 /// A sub-fetch reads segments of one partition per this many bytes of allowance, because each read returns at least one batch.
 const SEGMENT_READ_BYTES: usize = 256 * 1024;
 /// The minimum size limit of a sub-fetch, if the client accepts that much, because the other sub-fetches may return nothing.
-const SHARE_BYTES_MIN: usize = 32 * 1024;
+const SUB_FETCH_BYTES_MIN: usize = 32 * 1024;
 
 impl ShardHost {
     /// Fetches from at most [`PARTS_MAX`](crate::host::requests::PARTS_MAX) partitions, on whichever shards own them. Only for connections
@@ -98,12 +98,12 @@ impl ShardHost {
         }));
         connection.set_fetch(Some(number));
         // Divide the limit among as many shards as had records last time. If more have records now, the excess is dropped.
-        let giving = connection.fetch_order.giving_shards.map_or(shards, |giving| giving.min(shards));
-        let bytes_max = (bytes_max / giving).max(bytes_min).max(SHARE_BYTES_MIN).min(bytes_max);
+        let giving = connection.fetch_order.shards_with_records.map_or(shards, |giving| giving.min(shards));
+        let bytes_max = (bytes_max / giving).max(bytes_min).max(SUB_FETCH_BYTES_MIN).min(bytes_max);
         let own = sub_fetches.remove(&self.state.identity.shard);
         for (shard, parts) in sub_fetches {
             self.peers.handle_asked(shard, RequestKind::Fetch);
-            let ask = FetchPost::Ask { request: number, parts, bytes_min, bytes_max, step_bytes, deadline };
+            let ask = FetchMail::Ask { request: number, parts, bytes_min, bytes_max, step_bytes, deadline };
             self.peers.fetch_post.push(shard, ask);
         }
         // Run the local sub-fetch last: if served immediately it may cancel the others, and a cancellation must not overtake its request.
@@ -116,14 +116,14 @@ impl ShardHost {
                 telling: step_bytes.map(Telling::in_steps),
                 deadline,
             };
-            self.fetch_share(now, here, effects);
+            self.start_sub_fetch(now, here, effects);
         }
         Flow::Next
     }
 
     /// Runs this shard's sub-fetch: serves it now, or waits until there is enough data.
-    pub(crate) fn fetch_here(&mut self, now: Mono, here: LocalFetch, effects: &mut Effects<Mail>) {
-        let bytes = self.state.bytes_there(&here);
+    pub(crate) fn fetch_local(&mut self, now: Mono, here: LocalFetch, effects: &mut Effects<Mail>) {
+        let bytes = self.state.sub_fetch_bytes_available(&here);
         if bytes >= here.bytes_min || here.deadline <= now || !self.life.is_serving() {
             self.serve_fetch(here, effects);
             return;
@@ -132,57 +132,57 @@ impl ShardHost {
         let deadline = here.deadline;
         let number = self.requests.insert(Waiting::LocalFetch(here));
         self.requests.set_deadline(deadline, number);
-        self.state.wait_for_distant(&places, number);
-        self.state.ask_for_watermarks(&places);
+        self.state.wait_for_remote_reads(&places, number);
+        self.state.query_watermarks(&places);
         for (partition, _) in places {
             self.state.store.watch(partition, ticket(number, 0));
         }
-        self.tell_bytes(number, bytes, effects);
+        self.report_available_bytes(number, bytes, effects);
     }
 
     /// Rechecks a waiting sub-fetch after one of its partitions has advanced.
-    pub(crate) fn retry_fetch_here(&mut self, number: RequestNumber, effects: &mut Effects<Mail>) {
+    pub(crate) fn retry_local_fetch(&mut self, number: RequestNumber, effects: &mut Effects<Mail>) {
         let Some(Waiting::LocalFetch(here)) = self.requests.get_mut(number) else { return };
         let places: Vec<_> = here.places().collect();
         let Some(Waiting::LocalFetch(here)) = self.requests.remove(number) else { return };
         self.read_elsewhere(&here);
-        let bytes = self.state.bytes_there(&here);
+        let bytes = self.state.sub_fetch_bytes_available(&here);
         if bytes >= here.bytes_min {
             self.end_wait(number, &here);
             self.serve_fetch(here, effects);
         } else {
             let wants_next = here.bytes_min <= 1;
             self.requests.put_back(number, Waiting::LocalFetch(here));
-            self.state.wait_for_distant(&places, number);
+            self.state.wait_for_remote_reads(&places, number);
             // For a fetch that waits for many records, this would query the leader after every record.
             if wants_next {
-                self.state.ask_for_watermarks(&places);
+                self.state.query_watermarks(&places);
             }
             for (partition, _) in places {
                 // The partition that advanced has dropped its watchers; the others must not register this one twice.
                 self.state.store.unwatch(partition, ticket(number, 0));
                 self.state.store.watch(partition, ticket(number, 0));
             }
-            self.tell_bytes(number, bytes, effects);
+            self.report_available_bytes(number, bytes, effects);
         }
     }
 
     /// Reports that a waiting sub-fetch has `bytes` available, since other sub-fetches may have the rest of the client's minimum.
-    fn tell_bytes(&mut self, number: RequestNumber, bytes: usize, effects: &mut Effects<Mail>) {
+    fn report_available_bytes(&mut self, number: RequestNumber, bytes: usize, effects: &mut Effects<Mail>) {
         let Some(Waiting::LocalFetch(here)) = self.requests.get_mut(number) else { return };
         let RequestSender::Shard(shard, request) = here.asker else { return };
         if !here.telling.as_mut().is_some_and(|telling| telling.is_due(bytes)) {
             return;
         }
         if shard == self.state.identity.shard {
-            self.handle_share_bytes(shard, request, bytes, effects);
+            self.handle_sub_fetch_progress(shard, request, bytes, effects);
         } else {
-            self.peers.fetch_post.push(shard, FetchPost::Bytes { request, bytes });
+            self.peers.fetch_post.push(shard, FetchMail::Bytes { request, bytes });
         }
     }
 
     /// Handles the progress report of a sub-fetch that is still waiting.
-    pub(crate) fn handle_share_bytes(
+    pub(crate) fn handle_sub_fetch_progress(
         &mut self,
         from: ShardId,
         number: RequestNumber,
@@ -190,14 +190,14 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         let Some(Waiting::Fetch(gather)) = self.requests.get_mut(number) else { return };
-        let tallied = gather.tally.as_mut().map_or(Tallied::Wait, |tally| tally.handle_told(from, bytes));
+        let tallied = gather.tally.as_mut().map_or(TallyAction::Wait, |tally| tally.handle_told(from, bytes));
         match tallied {
-            Tallied::Wait => {}
-            Tallied::Enough => self.hurry_fetch(number, effects),
-            Tallied::Finer(step_bytes) => {
+            TallyAction::Wait => {}
+            TallyAction::Enough => self.hurry_fetch(number, effects),
+            TallyAction::Finer(step_bytes) => {
                 let here = self.state.identity.shard;
                 for &shard in gather.shards.iter().filter(|&&shard| shard != here) {
-                    self.peers.fetch_post.push(shard, FetchPost::Step { request: number, step_bytes });
+                    self.peers.fetch_post.push(shard, FetchMail::Step { request: number, step_bytes });
                 }
                 // Update the local sub-fetch last: its report may reduce the step again.
                 self.set_fetch_step(here, number, step_bytes, effects);
@@ -213,20 +213,20 @@ impl ShardHost {
         step_bytes: usize,
         effects: &mut Effects<Mail>,
     ) {
-        let Some(number) = self.requests.fetch_here_of(shard, request) else { return };
+        let Some(number) = self.requests.local_fetch_of(shard, request) else { return };
         // A sub-fetch that is reading segments responds soon anyway.
         let Some(Waiting::LocalFetch(here)) = self.requests.get_mut(number) else { return };
         if let Some(telling) = &mut here.telling {
             telling.set_step(step_bytes);
         }
         if let Some(Waiting::LocalFetch(here)) = self.requests.get(number) {
-            let bytes = self.state.bytes_there(here);
-            self.tell_bytes(number, bytes, effects);
+            let bytes = self.state.sub_fetch_bytes_available(here);
+            self.report_available_bytes(number, bytes, effects);
         }
     }
 
     /// Serves a sub-fetch whose deadline has passed.
-    pub(crate) fn finish_fetch_here(&mut self, number: RequestNumber, effects: &mut Effects<Mail>) {
+    pub(crate) fn finish_local_fetch(&mut self, number: RequestNumber, effects: &mut Effects<Mail>) {
         if let Some(Waiting::LocalFetch(here)) = self.requests.remove(number) {
             self.end_wait(number, &here);
             self.serve_fetch(here, effects);
@@ -234,7 +234,7 @@ impl ShardHost {
     }
 
     /// Cancels the wait of a sub-fetch: it is served with what is available, or with nothing if it would have to wait for memory.
-    pub(crate) fn call_off_fetch_here(&mut self, number: RequestNumber, effects: &mut Effects<Mail>) {
+    pub(crate) fn cancel_local_fetch_wait(&mut self, number: RequestNumber, effects: &mut Effects<Mail>) {
         if let Some(Waiting::FetchReading(reading)) = self.requests.get_mut(number) {
             return reading.here.call_off();
         }
@@ -257,14 +257,14 @@ impl ShardHost {
     }
 
     /// Handles the gathering shard's request to respond immediately.
-    pub(crate) fn cancel_fetch_here(
+    pub(crate) fn cancel_local_fetch(
         &mut self,
         shard: ShardId,
         request: RequestNumber,
         effects: &mut Effects<Mail>,
     ) {
-        if let Some(number) = self.requests.fetch_here_of(shard, request) {
-            self.call_off_fetch_here(number, effects);
+        if let Some(number) = self.requests.local_fetch_of(shard, request) {
+            self.cancel_local_fetch_wait(number, effects);
         }
     }
 
@@ -296,7 +296,7 @@ impl ShardHost {
         }
         gather.shards.remove(&from);
         if gather.shards.is_empty() {
-            self.answer_fetch(number);
+            self.finish_gathered_fetch(number);
         } else if gather.has_something() {
             self.hurry_fetch(number, effects);
         }
@@ -309,22 +309,22 @@ impl ShardHost {
         {
             gather.cancelled = true;
             let missing = gather.shards.clone();
-            self.cancel_shares(number, missing, effects);
+            self.cancel_sub_fetches(number, missing, effects);
         }
     }
 
     /// Abandons a fetch whose client has disconnected.
-    pub(crate) fn give_up_fetch(&mut self, number: RequestNumber, effects: &mut Effects<Mail>) {
+    pub(crate) fn abandon_fetch(&mut self, number: RequestNumber, effects: &mut Effects<Mail>) {
         if let Some(Waiting::Fetch(gather)) = self.requests.remove(number) {
             let held = gather.parts.into_iter().flat_map(|(_, segments)| segments);
             self.release(held.map(|segment| (segment.owner, segment.bytes)));
             if !gather.cancelled {
-                self.cancel_shares(number, gather.shards, effects);
+                self.cancel_sub_fetches(number, gather.shards, effects);
             }
         }
     }
 
-    fn cancel_shares(
+    fn cancel_sub_fetches(
         &mut self,
         number: RequestNumber,
         shards: impl IntoIterator<Item = ShardId>,
@@ -332,14 +332,14 @@ impl ShardHost {
     ) {
         for shard in shards {
             if shard == self.state.identity.shard {
-                self.cancel_fetch_here(shard, number, effects);
+                self.cancel_local_fetch(shard, number, effects);
             } else {
-                self.peers.fetch_post.push(shard, FetchPost::Cancel { request: number });
+                self.peers.fetch_post.push(shard, FetchMail::Cancel { request: number });
             }
         }
     }
 
-    fn answer_fetch(&mut self, number: RequestNumber) {
+    fn finish_gathered_fetch(&mut self, number: RequestNumber) {
         let Some(Waiting::Fetch(gather)) = self.requests.remove(number) else { return };
         let FetchGather { reply, mut parts, giving, bytes_max, .. } = gather;
         self.fit(reply.key.connection, &mut parts, bytes_max);
@@ -347,7 +347,8 @@ impl ShardHost {
             connection.set_fetch(None);
             let order = &mut connection.fetch_order;
             order.finish(|place| parts[place as usize].0.bytes);
-            order.giving_shards = Some(giving).filter(|&giving| giving > 0).or(order.giving_shards);
+            order.shards_with_records =
+                Some(giving).filter(|&giving| giving > 0).or(order.shards_with_records);
         }
         self.respond_fetched(reply, parts);
     }
@@ -395,7 +396,7 @@ impl ShardHost {
             |part: &FetchPart| part.bytes_max > 0 || matches!(here.asker, RequestSender::Shard(..));
         let mut in_segments: Vec<usize> = (0..here.parts.len())
             .filter(|&place| {
-                wants_bytes(&here.parts[place].1) && self.state.lies_in_segment(&here.parts[place].1)
+                wants_bytes(&here.parts[place].1) && self.state.is_only_in_segment(&here.parts[place].1)
             })
             .take(SEGMENT_READS_MAX)
             .collect();
@@ -437,7 +438,7 @@ impl ShardHost {
             let budget = here.bytes_max.saturating_sub(total).min(part.bytes_max as usize);
             if self.state.is_read_elsewhere(here, part.partition) {
                 let one_at_least = !has_given && part.bytes_max > 0;
-                let (fetched_part, bytes) = self.state.take_distant(part, budget, one_at_least);
+                let (fetched_part, bytes) = self.state.take_remote_records(part, budget, one_at_least);
                 has_given |= !bytes.is_empty();
                 total += bytes.len();
                 self.data.lending.lend(bytes.len());
@@ -481,7 +482,7 @@ impl ShardHost {
                 self.handle_fetched(shard, request, fetched, effects);
             }
             RequestSender::Shard(shard, request) => {
-                self.peers.fetch_post.push(shard, FetchPost::Answer { request, parts: fetched });
+                self.peers.fetch_post.push(shard, FetchMail::Answer { request, parts: fetched });
             }
             RequestSender::Peer(..) => {}
         }
@@ -498,11 +499,11 @@ impl Clients {
 impl ShardState {
     /// Returns the bytes available to a sub-fetch, counting no further than its minimum. An error counts as the minimum, so that it is
     /// reported immediately.
-    fn bytes_there(&self, here: &LocalFetch) -> usize {
+    fn sub_fetch_bytes_available(&self, here: &LocalFetch) -> usize {
         let mut readable = 0;
         for (_, part) in &here.parts {
             if self.is_read_elsewhere(here, part.partition) {
-                match self.distant_bytes(part) {
+                match self.remote_cached_bytes(part) {
                     Ok(bytes) => readable += bytes,
                     Err(_) => return here.bytes_min,
                 }
@@ -521,7 +522,7 @@ impl ShardState {
     /// Whether a sub-fetch has anything to read.
     fn has_records(&self, here: &LocalFetch) -> bool {
         here.parts.iter().any(|(_, part)| {
-            self.distant_bytes(part) != Ok(0)
+            self.remote_cached_bytes(part) != Ok(0)
                 || self.readable(part).is_ok_and(|partition| part.bytes_in(partition, 1) > 0)
         })
     }

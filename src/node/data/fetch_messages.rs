@@ -9,12 +9,12 @@ use super::gathering::Telling;
 use super::{FetchPart, FetchedPart};
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
-use crate::host::outbox::Letter;
+use crate::host::outbox::MailEnvelope;
 use crate::host::requests::{LocalFetch, RequestSender};
 
 /// A fetch message in an envelope between shards.
 #[derive(Debug)]
-pub enum FetchPost {
+pub enum FetchMail {
     /// Requests a sub-fetch from the receiver's partitions. The response is `Answer`.
     Ask {
         /// The sender's request.
@@ -65,37 +65,37 @@ pub enum FetchPost {
 
 impl ShardHost {
     /// Sends the queued fetch messages. Runs late in an iteration, because the earlier steps may add to them.
-    pub(crate) fn poll_fetch_post(&mut self, effects: &mut Effects<Mail>) {
-        for (to, letter) in self.peers.fetch_post.poll_letters() {
+    pub(crate) fn poll_fetch_outbox(&mut self, effects: &mut Effects<Mail>) {
+        for (to, letter) in self.peers.fetch_post.poll_envelopes() {
             effects.push(Effect::Mail { to, mail: Mail::Fetches { letter } });
         }
     }
 
     /// Handles a received envelope of fetch messages.
-    pub(crate) fn handle_fetch_post(
+    pub(crate) fn handle_fetch_envelope(
         &mut self,
         now: Mono,
         from: ShardId,
-        letter: Letter<FetchPost>,
+        letter: MailEnvelope<FetchMail>,
         effects: &mut Effects<Mail>,
     ) {
         for message in self.peers.fetch_post.open(from, letter) {
             match message {
-                FetchPost::Ask { request, parts, bytes_min, bytes_max, step_bytes, deadline } => {
+                FetchMail::Ask { request, parts, bytes_min, bytes_max, step_bytes, deadline } => {
                     let asker = RequestSender::Shard(from, request);
                     let telling = step_bytes.map(Telling::in_steps);
                     let here = LocalFetch { asker, parts, bytes_min, bytes_max, telling, deadline };
-                    self.fetch_share(now, here, effects);
+                    self.start_sub_fetch(now, here, effects);
                 }
-                FetchPost::Bytes { request, bytes } => {
-                    self.handle_share_bytes(from, request, bytes, effects);
+                FetchMail::Bytes { request, bytes } => {
+                    self.handle_sub_fetch_progress(from, request, bytes, effects);
                 }
-                FetchPost::Step { request, step_bytes } => {
+                FetchMail::Step { request, step_bytes } => {
                     self.set_fetch_step(from, request, step_bytes, effects);
                 }
-                FetchPost::Cancel { request } => self.cancel_fetch_here(from, request, effects),
-                FetchPost::Answer { request, parts } => self.handle_fetched(from, request, parts, effects),
-                FetchPost::Release { segments } => {
+                FetchMail::Cancel { request } => self.cancel_local_fetch(from, request, effects),
+                FetchMail::Answer { request, parts } => self.handle_fetched(from, request, parts, effects),
+                FetchMail::Release { segments } => {
                     self.data.lending.give_back(segments.iter().map(Bytes::len).sum());
                 }
             }

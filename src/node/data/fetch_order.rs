@@ -21,7 +21,7 @@ pub(crate) struct FetchOrder {
     /// The fetch under way, in serving order: each partition with its index in the request.
     serving: Vec<(u32, PartitionId)>,
     /// The number of shards that had records in the last non-empty fetch.
-    pub(super) giving_shards: Option<usize>,
+    pub(super) shards_with_records: Option<usize>,
 }
 
 impl FetchOrder {
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn no_partition_lives_on_leftovers() {
+    fn no_partition_gets_only_leftovers() {
         for amounts in [&[100][..], &[100, 1], &[100, 60], &[100, 100, 1], &[100, 1, 100, 1]] {
             for partitions in 2..=9 {
                 let totals = totals(partitions, amounts);

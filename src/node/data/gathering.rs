@@ -7,7 +7,7 @@ use ringmain_wire::batch::Batches;
 use ringmain_wire::ids::ShardId;
 
 use super::FetchedPart;
-use super::fetch_messages::FetchPost;
+use super::fetch_messages::FetchMail;
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
 
@@ -18,14 +18,14 @@ use crate::host::connection::Segment;
 #[derive(Debug)]
 pub(crate) struct Tally {
     wanted_bytes: usize,
-    told_bytes: BTreeMap<ShardId, usize>,
+    reported_bytes: BTreeMap<ShardId, usize>,
     shares: usize,
     step_bytes: usize,
 }
 
 /// The action that follows from a sub-fetch's progress report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Tallied {
+pub(crate) enum TallyAction {
     /// The minimum may not have been reached yet.
     Wait,
     /// Keep waiting, and have all sub-fetches report in steps of this size from now on.
@@ -37,7 +37,7 @@ pub(crate) enum Tallied {
 /// Tracks the progress that a waiting sub-fetch has reported.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Telling {
-    told_bytes: usize,
+    reported_bytes: usize,
     step_bytes: usize,
 }
 
@@ -45,7 +45,7 @@ impl Tally {
     /// Creates a tally for `shares` sub-fetches, of which there are at least two.
     pub(crate) fn new(wanted_bytes: usize, shares: usize) -> Self {
         let step_bytes = step(wanted_bytes, shares);
-        Self { wanted_bytes, told_bytes: BTreeMap::new(), shares, step_bytes }
+        Self { wanted_bytes, reported_bytes: BTreeMap::new(), shares, step_bytes }
     }
 
     /// Returns the step in which sub-fetches are to report.
@@ -54,18 +54,18 @@ impl Tally {
     }
 
     /// Records that a sub-fetch has `bytes` available in total.
-    pub(crate) fn handle_told(&mut self, shard: ShardId, bytes: usize) -> Tallied {
-        self.told_bytes.insert(shard, bytes);
-        let reported: usize = self.told_bytes.values().sum();
+    pub(crate) fn handle_told(&mut self, shard: ShardId, bytes: usize) -> TallyAction {
+        self.reported_bytes.insert(shard, bytes);
+        let reported: usize = self.reported_bytes.values().sum();
         if reported >= self.wanted_bytes {
-            return Tallied::Enough;
+            return TallyAction::Enough;
         }
         let unreported_max = self.shares * (self.step_bytes - 1);
         if reported + unreported_max < self.wanted_bytes {
-            return Tallied::Wait;
+            return TallyAction::Wait;
         }
         self.step_bytes = step(self.wanted_bytes - reported, self.shares);
-        Tallied::Finer(self.step_bytes)
+        TallyAction::Finer(self.step_bytes)
     }
 }
 
@@ -77,7 +77,7 @@ fn step(missing_bytes: usize, shares: usize) -> usize {
 impl Telling {
     /// Creates a tracker that reports in steps of `step_bytes`.
     pub(crate) fn in_steps(step_bytes: usize) -> Self {
-        Self { told_bytes: 0, step_bytes }
+        Self { reported_bytes: 0, step_bytes }
     }
 
     /// Reduces the step.
@@ -87,9 +87,9 @@ impl Telling {
 
     /// Returns whether a total of `bytes` is to be reported, and records it as reported if so.
     pub(crate) fn is_due(&mut self, bytes: usize) -> bool {
-        let is_due = bytes >= self.told_bytes + self.step_bytes;
+        let is_due = bytes >= self.reported_bytes + self.step_bytes;
         if is_due {
-            self.told_bytes = bytes;
+            self.reported_bytes = bytes;
         }
         is_due
     }
@@ -117,7 +117,7 @@ impl ShardHost {
                 Some(owner) if owner == self.state.identity.shard => self.data.lending.give_back(bytes.len()),
                 // The sub-fetch on that shard completes only when the response has been sent.
                 Some(owner) => {
-                    self.peers.fetch_post.push(owner, FetchPost::Release { segments: vec![bytes] });
+                    self.peers.fetch_post.push(owner, FetchMail::Release { segments: vec![bytes] });
                 }
                 None => over.push((owner, bytes)),
             }
@@ -200,12 +200,12 @@ mod tests {
                     }
                     reported += 1;
                     match tally.handle_told(ShardId(u16::try_from(place).unwrap()), there[place]) {
-                        Tallied::Wait => {}
-                        Tallied::Enough => {
+                        TallyAction::Wait => {}
+                        TallyAction::Enough => {
                             assert!(there.iter().sum::<usize>() >= wanted, "by {grown}: too early");
                             break 'growing;
                         }
-                        Tallied::Finer(step_bytes) => {
+                        TallyAction::Finer(step_bytes) => {
                             tellings.iter_mut().for_each(|telling| telling.set_step(step_bytes));
                             due = (0..shares).collect();
                         }

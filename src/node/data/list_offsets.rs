@@ -9,11 +9,11 @@ use ringmain_coordinators::groups::Allowance;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::partition::{Isolation, Partition};
 use ringmain_shard::reason::Reason;
-use ringmain_shard::store::{Found, TimeWanted};
+use ringmain_shard::store::{Found, TimestampQuery};
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId, TimestampMs};
 
-use super::{OffsetFound, OffsetWanted, PartError, Position};
+use super::{OffsetFound, OffsetLookup, PartError, Position};
 use crate::data::permissions::refuse_records;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
@@ -57,14 +57,14 @@ struct Looking {
     asker: RequestSender,
     share: RequestNumber,
     /// The remaining lookups, each with its index in the sub-request.
-    left: Enumerate<vec::IntoIter<OffsetWanted>>,
+    left: Enumerate<vec::IntoIter<OffsetLookup>>,
 }
 
 /// The sub-requests that did not fit into their iteration's budget, in order.
 #[derive(Debug, Default)]
-pub(crate) struct Lookings(VecDeque<Looking>);
+pub(crate) struct PendingOffsetLookups(VecDeque<Looking>);
 
-impl Lookings {
+impl PendingOffsetLookups {
     /// Returns an immediate deadline if any lookup is pending.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         (!self.0.is_empty()).then_some(Mono(0))
@@ -89,13 +89,13 @@ impl ShardHost {
         &mut self,
         from: &Requester,
         form: Form,
-        wanted: Vec<OffsetWanted>,
+        wanted: Vec<OffsetLookup>,
         effects: &mut Effects<Mail>,
     ) -> Flow {
         let here = self.state.identity.shard;
         let mut parts: Vec<Listed> = vec![Err(Reason::TimedOut); wanted.len()];
         let api = form.native_api();
-        let mut sub_requests: BTreeMap<ShardId, Vec<(u32, OffsetWanted)>> = BTreeMap::new();
+        let mut sub_requests: BTreeMap<ShardId, Vec<(u32, OffsetLookup)>> = BTreeMap::new();
         for (place, part) in (0_u32..).zip(wanted) {
             let refused = api.and_then(|api| {
                 refuse_records(self.authorizer(), from, &api, Operation::Describe, part.partition)
@@ -120,7 +120,7 @@ impl ShardHost {
         let number = self.requests.insert(Waiting::ListOffsets(ListingOffsets { reply, parts, missing }));
         for (shard, parts) in sub_requests {
             if shard == here {
-                self.list_offsets_here(RequestSender::Shard(here, number), parts, effects);
+                self.list_local_offsets(RequestSender::Shard(here, number), parts, effects);
             } else {
                 self.peers.handle_asked(shard, RequestKind::Request);
                 effects.push(Effect::Mail { to: shard, mail: Mail::ListOffsets { request: number, parts } });
@@ -130,30 +130,30 @@ impl ShardHost {
     }
 
     /// Looks up offsets in partitions of this shard, and responds to `asker` once all are known.
-    pub(crate) fn list_offsets_here(
+    pub(crate) fn list_local_offsets(
         &mut self,
         asker: RequestSender,
-        wanted: Vec<(u32, OffsetWanted)>,
+        wanted: Vec<(u32, OffsetLookup)>,
         effects: &mut Effects<Mail>,
     ) {
         let parts = wanted.iter().map(|&(place, _)| (place, Err(Reason::TimedOut))).collect();
         let listing = LocalListOffsets { asker, parts, missing: wanted.len() };
         let share = self.requests.insert(Waiting::LocalListOffsets(listing));
-        let wanted: Vec<OffsetWanted> = wanted.into_iter().map(|(_, wanted)| wanted).collect();
+        let wanted: Vec<OffsetLookup> = wanted.into_iter().map(|(_, wanted)| wanted).collect();
         let mut lookup = Looking { asker, share, left: wanted.into_iter().enumerate() };
         let mut left = self.clients.turns.left();
         if !self.look_on(&mut lookup, &mut left, effects) {
-            self.data.lookings.0.push_back(lookup);
+            self.data.offset_lookups.0.push_back(lookup);
         }
         self.clients.turns.set_left(left);
     }
 
     /// Continues the pending lookups within this iteration's budget.
-    pub(crate) fn poll_lookings(&mut self, effects: &mut Effects<Mail>) {
+    pub(crate) fn poll_offset_lookups(&mut self, effects: &mut Effects<Mail>) {
         let mut left = Allowance::new(self.clients.turns.steps());
-        while let Some(mut lookup) = self.data.lookings.0.pop_front() {
+        while let Some(mut lookup) = self.data.offset_lookups.0.pop_front() {
             if !self.look_on(&mut lookup, &mut left, effects) {
-                self.data.lookings.0.push_front(lookup);
+                self.data.offset_lookups.0.push_front(lookup);
                 return;
             }
         }
@@ -166,7 +166,7 @@ impl ShardHost {
             let Some((place, wanted)) = wanted.next() else { return true };
             // A search by timestamp may have to decompress a batch.
             left.spend(if matches!(wanted.position, Position::Time(_)) { TIME_STEPS } else { 1 });
-            if let Some(listed) = self.list_offset_here(*asker, *share, place, wanted, effects) {
+            if let Some(listed) = self.list_local_offset(*asker, *share, place, wanted, effects) {
                 self.handle_listed(*share, place, listed, effects);
             }
         }
@@ -174,15 +174,15 @@ impl ShardHost {
     }
 
     /// Looks up the offset in one partition. Returns `None` if the result comes later.
-    fn list_offset_here(
+    fn list_local_offset(
         &mut self,
         asker: RequestSender,
         share: RequestNumber,
         place: usize,
-        wanted: OffsetWanted,
+        wanted: OffsetLookup,
         effects: &mut Effects<Mail>,
     ) -> Option<Listed> {
-        let OffsetWanted { partition, leader_epoch, position, isolation } = wanted;
+        let OffsetLookup { partition, leader_epoch, position, isolation } = wanted;
         self.adjust_first([partition]);
         if self.state.catalog.topic_of(partition).is_none() {
             return Some(Err(self.state.why_unknown()));
@@ -190,14 +190,14 @@ impl ShardHost {
         // A lagging replica could miss records with that timestamp.
         let is_of_time = matches!(position, Position::Time(_) | Position::LatestTime);
         let is_for_leader = position == Position::End || is_of_time;
-        if is_for_leader || position != Position::Nowhere && self.state.is_distant(partition) {
+        if is_for_leader || position != Position::Nowhere && self.state.is_read_remotely(partition) {
             match self.state.led_elsewhere(partition) {
                 Ok(None) => {}
                 // Without a leader, the local replica's result is better than none.
-                Err(_) if is_of_time && !self.state.is_distant(partition) => {}
+                Err(_) if is_of_time && !self.state.is_read_remotely(partition) => {}
                 Ok(Some(_)) if self.state.has_copy(asker, partition) => return Some(Err(Reason::NotLeader)),
                 Ok(Some(peer)) => {
-                    return self.state.find_elsewhere(peer, wanted, share, place).err().map(Err);
+                    return self.state.forward_offset_lookup(peer, wanted, share, place).err().map(Err);
                 }
                 Err(code) => return Some(Err(code)),
             }
@@ -226,10 +226,10 @@ impl ShardHost {
             Position::End | Position::KnownEnd => {
                 let (end, stored_end) = (here.end_for(isolation), here.high_watermark());
                 // Encoded as `ListedOffset::stored_end` describes.
-                let is_told = isolation == Isolation::Committed && end < stored_end;
+                let is_reported = isolation == Isolation::Committed && end < stored_end;
                 return Some(self.state.found(
                     partition,
-                    Some((end, TimestampMs(if is_told { stored_end.get() } else { -1 }))),
+                    Some((end, TimestampMs(if is_reported { stored_end.get() } else { -1 }))),
                 ));
             }
             Position::Start => {
@@ -252,7 +252,7 @@ impl ShardHost {
     fn search_time(&mut self, search: TimeSearch, behind: Option<Offset>, effects: &mut Effects<Mail>) {
         let TimeSearch { share, place, partition: id, timestamp, .. } = search;
         let number = self.requests.insert(Waiting::TimeSearch(search));
-        let wanted = TimeWanted { timestamp, behind, decompressed_bytes_max: DECOMPRESSED_BYTES_MAX };
+        let wanted = TimestampQuery { timestamp, behind, decompressed_bytes_max: DECOMPRESSED_BYTES_MAX };
         let listed = match self.state.store.find_timestamp_in_segment(ticket(number, 0), id, wanted, effects)
         {
             Ok(true) => return,
@@ -430,13 +430,13 @@ mod tests {
         host.note_leaders(&[LeaderChange { partition, epoch: LeaderEpoch(2), leader: Some(NodeId(1)) }]);
         assert_eq!(host.state.led_elsewhere(partition), Ok(None), "that is what was known before");
         let mut ask = |position| {
-            let wanted = OffsetWanted {
+            let wanted = OffsetLookup {
                 partition,
                 leader_epoch: LeaderEpoch(-1),
                 position,
                 isolation: Isolation::Committed,
             };
-            host.list_offset_here(RequestSender::Shard(ShardId(0), 1), 1, 0, wanted, &mut Vec::new())
+            host.list_local_offset(RequestSender::Shard(ShardId(0), 1), 1, 0, wanted, &mut Vec::new())
         };
         assert_eq!(ask(Position::End), Some(Err(Reason::NotLeader)));
         assert!(matches!(ask(Position::Start), Some(Ok(_))));

@@ -69,7 +69,7 @@ impl PartError {
 
     /// Nothing was stored, nor will be until the topic is changed: it requires more replicas than it has, as `problem` describes.
     pub(crate) const fn never_enough_replicas(problem: String) -> Self {
-        Self::because(Reason::NeverEnoughCopies, problem)
+        Self::because(Reason::MinIsrUnsatisfiable, problem)
     }
 
     /// Returns the reason to report for one of the broker's own records. Too few replicas after the append is an error for producers only.
@@ -250,7 +250,7 @@ impl FetchedPart {
 
 /// An offset lookup in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OffsetWanted {
+pub struct OffsetLookup {
     /// The partition.
     pub partition: PartitionId,
     /// The leader epoch that the client knows; -1 if none.

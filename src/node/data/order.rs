@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use ringmain_metadata::controller::NAME_BYTES_MAX;
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::partition::Admission;
-use ringmain_shard::partition::producers::Newcomers;
+use ringmain_shard::partition::producers::NewProducerPolicy;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::Ticket;
 use ringmain_shard::time::{Mono, Now};
@@ -44,10 +44,10 @@ pub enum Order {
 
 impl Order {
     /// Returns the sequence at which a producer may start if the partition does not know it.
-    pub(super) const fn newcomers(self) -> Newcomers {
+    pub(super) const fn newcomers(self) -> NewProducerPolicy {
         match self {
-            Self::ByBroker { is_behind: false } => Newcomers::Anywhere,
-            Self::ByClient | Self::ByBroker { is_behind: true } => Newcomers::AtZero,
+            Self::ByBroker { is_behind: false } => NewProducerPolicy::Anywhere,
+            Self::ByClient | Self::ByBroker { is_behind: true } => NewProducerPolicy::AtZero,
         }
     }
 }
@@ -215,7 +215,7 @@ impl ShardState {
         error: PartError,
     ) -> Option<PartError> {
         let Some(found) = self.store.partition(partition) else { return Some(error) };
-        match found.admit(header, Newcomers::AtZero) {
+        match found.admit(header, NewProducerPolicy::AtZero) {
             Admission::Duplicate(batch) if batch.next_offset <= found.high_watermark() => None,
             Admission::Duplicate(_) => Some(self.why_timed_out()),
             _ => Some(error),

@@ -29,7 +29,7 @@ pub enum PartitionTask {
     /// Delete the records below an offset, or below the high watermark if none is given.
     DeleteBefore(Option<Offset>),
     /// Describe the producers that the partition knows.
-    TellProducers,
+    ListActiveProducers,
 }
 
 /// The result of a successful task.
@@ -38,12 +38,12 @@ pub enum TaskDone {
     /// The new log start offset.
     LogStart(Offset),
     /// The active producers.
-    Producers(Vec<ProducerTold>),
+    Producers(Vec<ActiveProducerState>),
 }
 
 /// A partition's state for one producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ProducerTold {
+pub struct ActiveProducerState {
     pub(crate) producer: ProducerId,
     pub(crate) epoch: ProducerEpoch,
     /// The last sequence that it used in that epoch, or -1.
@@ -55,7 +55,7 @@ pub struct ProducerTold {
 }
 
 /// Returns the producers for which a partition remembers batches or an open transaction.
-fn producers_of(partition: &Partition) -> Vec<ProducerTold> {
+fn producers_of(partition: &Partition) -> Vec<ActiveProducerState> {
     let transactions = partition.transactions();
     let mut known: BTreeMap<_, _> =
         transactions.open().map(|open| (open.producer, (open.epoch, None))).collect();
@@ -65,7 +65,7 @@ fn producers_of(partition: &Partition) -> Vec<ProducerTold> {
         |(producer, (epoch, sequence)): (ProducerId, (ProducerEpoch, Option<ProducerSequence>))| {
             let marker = transactions.last_marker(producer);
             let newest = marker.map_or(epoch, |marker| marker.epoch.max(epoch));
-            ProducerTold {
+            ActiveProducerState {
                 producer,
                 epoch: newest,
                 sequence: sequence.filter(|_| newest == epoch).unwrap_or(ProducerSequence(-1)),
@@ -107,7 +107,7 @@ fn describe(catalog: &Catalog, tasks: &[(PartitionId, PartitionTask)]) -> Option
             Some(format!("{} before offset {offset}", catalog.name_of(partition)))
         }
         PartitionTask::DeleteBefore(None) => Some(format!("all of {}", catalog.name_of(partition))),
-        PartitionTask::TellProducers => None,
+        PartitionTask::ListActiveProducers => None,
     };
     let items: Vec<String> = tasks.iter().map(item).collect::<Option<_>>()?;
     Some(Description::list("records deleted".to_owned(), items))
@@ -115,7 +115,7 @@ fn describe(catalog: &Catalog, tasks: &[(PartitionId, PartitionTask)]) -> Option
 
 impl ShardHost {
     /// Runs between one and [`PARTS_MAX`](crate::host::requests::PARTS_MAX) tasks, on whichever shards own their partitions.
-    pub(crate) fn do_tasks(
+    pub(crate) fn run_partition_tasks(
         &mut self,
         from: &Requester,
         form: Form,
@@ -144,7 +144,7 @@ impl ShardHost {
         }));
         for (shard, tasks) in sub_requests {
             if shard == here {
-                self.do_tasks_here(here, number, &tasks, effects);
+                self.run_local_tasks(here, number, &tasks, effects);
             } else {
                 self.peers.handle_asked(shard, RequestKind::Request);
                 effects.push(Effect::Mail { to: shard, mail: Mail::Tasks { request: number, tasks } });
@@ -154,7 +154,7 @@ impl ShardHost {
     }
 
     /// Runs tasks on this shard's partitions, and responds to the requesting shard when all are done.
-    pub(crate) fn do_tasks_here(
+    pub(crate) fn run_local_tasks(
         &mut self,
         shard: ShardId,
         request: RequestNumber,
@@ -165,14 +165,14 @@ impl ShardHost {
         let sub_request = LocalTasks { shard, request, parts, missing: tasks.len() };
         let number = self.requests.insert(Waiting::LocalTasks(sub_request));
         for (index, &(_, partition, task)) in tasks.iter().enumerate() {
-            if let Some(result) = self.do_task(number, index, partition, task).transpose() {
+            if let Some(result) = self.run_partition_task(number, index, partition, task).transpose() {
                 self.handle_task_done(number, index, result, effects);
             }
         }
     }
 
     /// Runs one task. Returns `None` if it finishes when its ticket completes.
-    fn do_task(
+    fn run_partition_task(
         &mut self,
         number: RequestNumber,
         index: usize,
@@ -183,14 +183,14 @@ impl ShardHost {
         if self.state.catalog.topic_of(id).is_none() {
             return Err(self.state.why_unknown());
         }
-        let is_for_any_replica =
-            task == PartitionTask::TellProducers && self.state.catalog.has_copy(self.state.identity.node, id);
+        let is_for_any_replica = task == PartitionTask::ListActiveProducers
+            && self.state.catalog.has_copy(self.state.identity.node, id);
         if !is_for_any_replica && self.state.led_elsewhere(id)?.is_some() {
             return Err(Reason::NotLeader);
         }
         let partition = self.state.store.partition(id).ok_or(Reason::UnknownTopicOrPartition)?;
         match task {
-            PartitionTask::TellProducers => Ok(Some(TaskDone::Producers(producers_of(partition)))),
+            PartitionTask::ListActiveProducers => Ok(Some(TaskDone::Producers(producers_of(partition)))),
             PartitionTask::DeleteBefore(offset) => {
                 let offset = offset.unwrap_or(partition.high_watermark());
                 let log_start = partition.log_start();

@@ -28,7 +28,7 @@ use crate::host::reply::{Form, Reply};
 use crate::host::requester::Requester;
 use crate::host::requests::{Waiting, of_ticket, ticket};
 use crate::host::stages::ProduceTimes;
-use crate::hot::host::{note_sent_on, note_written, push_back, throttle_peer};
+use crate::hot::host::{note_forwarded, note_written, push_back, throttle_peer};
 use crate::peer::Peer;
 
 /// A produce request from a client of this shard.
@@ -69,7 +69,7 @@ pub(crate) struct Begun {
 
 impl ShardHost {
     /// Appends or forwards the batches of a request, at most [`PARTS_MAX`](crate::host::requests::PARTS_MAX). Without a `form` they are a
-    /// chunk of a larger request, see [`Portions`](crate::kafka::chunked_produce::Portions).
+    /// chunk of a larger request, see [`ChunkedProduces`](crate::kafka::chunked_produce::ChunkedProduces).
     pub(crate) fn produce<'a>(
         &mut self,
         now: Now,
@@ -98,7 +98,7 @@ impl ShardHost {
         let full = needed.find(|&(owner, lane)| !self.peers.has_room(owner, lane));
         drop(needed);
         if let Some((owner, lane)) = full {
-            self.data.congestion.keep_turn(from.connection);
+            self.data.congestion.keep_admission(from.connection);
             self.peers.stall(owner, lane, from.connection);
             return Flow::Wait;
         }
@@ -106,7 +106,7 @@ impl ShardHost {
         let may_wait = !(is_portion && self.kafka_work.portions.has_waited(now.mono, from.connection));
         let own = parts.clone().filter(|part| may_wait && self.state.owner(part.partition) == here);
         let demand = Demand::of(self, own.map(|part| (part.partition, part.batch)));
-        if self.must_wait_for_room(now.mono, from.connection, demand) {
+        if self.must_wait_for_capacity(now.mono, from.connection, demand) {
             return Flow::Wait;
         }
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
@@ -131,7 +131,7 @@ impl ShardHost {
         self.trace_received(arrived);
         let mut forwarded: BTreeMap<ShardId, Vec<ForwardedBatch>> = BTreeMap::new();
         for (place, ProducePart { partition, order, sender, batch }) in parts.enumerate() {
-            if is_for_leader && self.state.is_left_to_others(partition) {
+            if is_for_leader && self.state.is_led_by_other_node(partition) {
                 self.handle_produced(now.mono, number, place, Err(Reason::NotLeader.into()));
                 continue;
             }
@@ -292,7 +292,7 @@ impl ShardHost {
     }
 
     /// Handles the results of batches that this shard forwarded to another shard.
-    pub(crate) fn handle_produced_there(
+    pub(crate) fn handle_forwarded_produce_results(
         &mut self,
         now: Mono,
         shard: ShardId,
@@ -342,7 +342,7 @@ impl ShardHost {
     }
 
     /// Appends a batch to a partition of this shard.
-    pub(super) fn produce_here(
+    pub(super) fn produce_local(
         &mut self,
         now: Now,
         partition: PartitionId,
@@ -367,8 +367,8 @@ impl ShardHost {
             times: TimeLimits::of(&topic.settings(), now.wall),
         };
         let checked = check_produced(batch, limits).map_err(refuse_batch);
-        let checked =
-            checked.and_then(|header| Ok((header, self.data.record_judge.judge(now.mono, batch, &rules)?)));
+        let checked = checked
+            .and_then(|header| Ok((header, self.data.record_validator.judge(now.mono, batch, &rules)?)));
         let (mut header, newest) = match checked {
             Ok(checked) => checked,
             Err(error) => return refused(error),
@@ -402,7 +402,7 @@ impl ShardHost {
             Ok(Some(peer)) => {
                 return match self.state.send_on(peer, partition, acks, batch, ticket) {
                     Ok(unanswered) => {
-                        note_sent_on(self, now.mono, partition, header.records, batch.len(), unanswered);
+                        note_forwarded(self, now.mono, partition, header.records, batch.len(), unanswered);
                         Begun { result: None, append_time: None, log_start }
                     }
                     Err(code) => refused(code.into()),
@@ -434,22 +434,23 @@ impl ShardHost {
         let until = if acks == Acks::All { Until::Committed } else { Until::Stable };
         let terms = Terms { until, newcomers: order.newcomers(), enrolled };
         let (bytes, batch) = (batch.len(), (&header, batch));
-        let result = match self.state.store.produce_on(terms, partition, batch, append_time, Some(ticket)) {
-            ProduceOutcome::Waiting => {
-                note_written(self, now.mono, partition, header.records, bytes);
-                None
-            }
-            ProduceOutcome::Duplicate(appended) => Some(Ok(appended)),
-            ProduceOutcome::Refused(Reason::DiskFull) => Some(Err(self.state.refuse_without_room())),
-            ProduceOutcome::Refused(code) => Some(Err(code.into())),
-        };
+        let result =
+            match self.state.store.produce_with_terms(terms, partition, batch, append_time, Some(ticket)) {
+                ProduceOutcome::Waiting => {
+                    note_written(self, now.mono, partition, header.records, bytes);
+                    None
+                }
+                ProduceOutcome::Duplicate(appended) => Some(Ok(appended)),
+                ProduceOutcome::Refused(Reason::DiskFull) => Some(Err(self.state.disk_full_error())),
+                ProduceOutcome::Refused(code) => Some(Err(code.into())),
+            };
         Begun { result, append_time, log_start }
     }
 }
 
 impl ShardState {
     /// Whether another node is known to lead a partition.
-    pub(crate) fn is_left_to_others(&self, partition: PartitionId) -> bool {
+    pub(crate) fn is_led_by_other_node(&self, partition: PartitionId) -> bool {
         let is_led_here = self.store.partition(partition).is_some_and(|replica| replica.is_led_here());
         !is_led_here && matches!(self.led_elsewhere(partition), Ok(Some(_)))
     }

@@ -12,10 +12,10 @@ use crate::hot::keys::Sample;
 use crate::traces::Sieve;
 
 /// Maximum number of rejected records listed individually; more are only counted. Keeps the error no larger than a small batch.
-const REFUSED_NAMED_MAX: usize = 1_000;
+const LISTED_REJECTIONS_MAX: usize = 1_000;
 /// At most one record is listed per this many bytes of the batch: a request may have a hundred thousand small batches with hundreds of
 /// records.
-const BYTES_PER_NAMED: usize = 32;
+const BYTES_PER_LISTED_REJECTION: usize = 32;
 /// Records rarely compress better than this ratio.
 const USUAL_RATIO: usize = 16;
 /// Bytes beyond that ratio to which all batches that arrive together may decompress. Without this limit, a small request with hostile
@@ -33,7 +33,7 @@ pub(super) struct RecordRules {
 
 /// Validates the records of one batch at a time.
 #[derive(Debug, Default)]
-pub(crate) struct RecordJudge {
+pub(crate) struct RecordValidator {
     check: RecordCheck,
     sample: Sample,
     /// When the last batch arrived, and how much of [`SPARE_BYTES`] the batches of that instant have left.
@@ -63,7 +63,7 @@ struct Refused {
     by_time: bool,
 }
 
-impl RecordJudge {
+impl RecordValidator {
     /// Returns a sample of the keys of the last validated batch.
     pub(crate) fn sample(&self) -> &Sample {
         &self.sample
@@ -132,7 +132,7 @@ impl Fault {
 
 impl Refused {
     fn of(batch: &[u8]) -> Self {
-        let named_max = (batch.len() / BYTES_PER_NAMED).clamp(1, REFUSED_NAMED_MAX);
+        let named_max = (batch.len() / BYTES_PER_LISTED_REJECTION).clamp(1, LISTED_REJECTIONS_MAX);
         Self { named: Vec::new(), named_max, count: 0, by_time: false }
     }
 
@@ -197,7 +197,7 @@ mod tests {
         for codec in Codec::ALL {
             let batch = batch(codec, &[5, 9, -1, 7], |_| false);
             assert_eq!(
-                RecordJudge::default().judge(Mono(1), &batch, &TAKES_ALL),
+                RecordValidator::default().judge(Mono(1), &batch, &TAKES_ALL),
                 Ok(TimestampMs(9)),
                 "{codec}"
             );
@@ -208,7 +208,7 @@ mod tests {
     fn every_record_that_is_refused_is_named() {
         let settings = TopicSettings { timestamp_after_max_ms: 100, ..TopicSettings::default() };
         let times = TimeLimits::of(&settings, TimestampMs(NOW));
-        let mut judge = RecordJudge::default();
+        let mut judge = RecordValidator::default();
         let mut refused = |rules, times: &[i64]| {
             judge.judge(Mono(1), &batch(Codec::Lz4, times, |place| place != 1), &rules).unwrap_err()
         };
@@ -223,26 +223,29 @@ mod tests {
     fn reported_record_errors_are_limited_to_fit_a_response() {
         let rules = RecordRules { needs_keys: true, times: None };
         let refused = |codec| {
-            let batch = batch(codec, &vec![0; 5 * REFUSED_NAMED_MAX], |_| false);
-            let error = RecordJudge::default().judge(Mono(1), &batch, &rules).unwrap_err();
+            let batch = batch(codec, &vec![0; 5 * LISTED_REJECTIONS_MAX], |_| false);
+            let error = RecordValidator::default().judge(Mono(1), &batch, &rules).unwrap_err();
             let message = error.message.unwrap();
             assert!(message.ends_with("; 4999 more are refused"), "{message}");
             (error.records.len(), batch.len())
         };
-        assert_eq!(refused(Codec::None).0, REFUSED_NAMED_MAX);
+        assert_eq!(refused(Codec::None).0, LISTED_REJECTIONS_MAX);
         let (named, batch_bytes) = refused(Codec::Zstd);
-        assert!((1..=batch_bytes / BYTES_PER_NAMED).contains(&named), "{named} of {batch_bytes} bytes");
+        assert!(
+            (1..=batch_bytes / BYTES_PER_LISTED_REJECTION).contains(&named),
+            "{named} of {batch_bytes} bytes"
+        );
     }
 
     #[test]
-    fn what_arrives_together_decompresses_to_no_more_than_a_shard_has_time_for() {
+    fn decompression_of_batches_arriving_together_is_limited_by_the_shard_budget() {
         let bomb = |value_bytes| {
             let mut builder = BatchBuilder::new(Codec::Zstd);
             builder.append(TimestampMs(0), None, Some(&vec![0; value_bytes]), &[]);
             builder.finish().unwrap()
         };
         let (large, larger) = (bomb(SPARE_BYTES / 2), bomb(SPARE_BYTES + (1 << 20)));
-        let mut judge = RecordJudge::default();
+        let mut judge = RecordValidator::default();
         let mut code =
             |now, batch: &[u8]| judge.judge(Mono(now), batch, &TAKES_ALL).err().map(|error| error.reason);
         assert_eq!(code(1, &larger), Some(Reason::MessageTooLarge));

@@ -16,7 +16,7 @@ use crate::host::mail::{Mail, RequestNumber};
 use crate::host::requests::{FetchReading, LocalFetch, Waiting, of_ticket, ticket};
 
 /// The minimum memory reserved for a read, which returns a whole batch however little is requested.
-const SET_ASIDE_BYTES_MIN: usize = 1024 * 1024;
+const READ_RESERVATION_BYTES_MIN: usize = 1024 * 1024;
 
 /// A part of a fetch whose read found only batches without records.
 struct Gap {
@@ -31,7 +31,7 @@ struct Gap {
 impl FetchReading {
     /// Returns the borrowable memory to reserve until the size of the result is known.
     fn set_aside_bytes(&self) -> usize {
-        self.here.bytes_max.max(SET_ASIDE_BYTES_MIN)
+        self.here.bytes_max.max(READ_RESERVATION_BYTES_MIN)
     }
 }
 
@@ -100,7 +100,7 @@ impl ShardHost {
                         if shown.is_empty() && end > part.offset {
                             part.offset = end;
                             let gap = Gap { number, place, part: *part, batches, room: reading.room };
-                            self.read_behind(gap, effects);
+                            self.read_after_gap(gap, effects);
                         } else {
                             reading.found.insert(place, Ok(shown));
                         }
@@ -124,9 +124,9 @@ impl ShardHost {
     }
 
     /// Continues a part of a fetch after a range in which compaction left no records.
-    fn read_behind(&mut self, gap: Gap, effects: &mut Effects<Mail>) {
+    fn read_after_gap(&mut self, gap: Gap, effects: &mut Effects<Mail>) {
         let Gap { number, place, part, batches, room } = gap;
-        if self.state.lies_in_segment(&part) {
+        if self.state.is_only_in_segment(&part) {
             return self.read_segment_for(number, place, part, room, effects);
         }
         let is_at_end = self.state.readable(&part).is_ok_and(|partition| part.bytes_in(partition, 1) == 0);
@@ -144,11 +144,11 @@ impl ShardHost {
         let Some(FetchReading { here, found, .. }) = self.take_read(number) else { return };
         if !found.is_empty() {
             self.hand_over(&here, &found, effects);
-        } else if here.is_called_off() {
+        } else if here.is_wait_cancelled() {
             self.serve_without_waiting(here, effects);
         } else {
             // The records after the gaps are in memory or not yet written.
-            self.fetch_here(now, here, effects);
+            self.fetch_local(now, here, effects);
         }
     }
 
@@ -175,7 +175,7 @@ impl ShardHost {
 
 impl ShardState {
     /// Whether the next records for a part of a fetch are only in a segment.
-    pub(crate) fn lies_in_segment(&self, part: &FetchPart) -> bool {
+    pub(crate) fn is_only_in_segment(&self, part: &FetchPart) -> bool {
         self.readable(part).is_ok_and(|partition| part.offset < partition.end_for(part.isolation))
             && self.store.read(part.partition, part.offset, 0, false, &mut Vec::new()) == Ok(Read::InSegment)
     }
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn behind_a_gap_of_any_length_readers_get_the_next_records() {
+    fn readers_get_the_next_records_after_a_gap_of_any_length() {
         let mut node = node(&[
             &[record(0), gap(1, 5)],
             &[gap(5, 6), gap(6, 9)],

@@ -31,7 +31,7 @@ impl ShardHost {
         self.traces.as_ref().map(|traces| traces.received).unwrap_or_default()
     }
 
-    /// Calls [`produce_here`](Self::produce_here) and traces the batch's sampled records.
+    /// Calls [`produce_local`](Self::produce_local) and traces the batch's sampled records.
     pub(super) fn produce_traced(
         &mut self,
         now: Now,
@@ -41,17 +41,17 @@ impl ShardHost {
         ticket: Ticket,
     ) -> Begun {
         let Some(traces) = &mut self.traces else {
-            return self.produce_here(now, partition, terms, batch, ticket);
+            return self.produce_local(now, partition, terms, batch, ticket);
         };
-        traces.open(now.mono, &mut self.data.record_judge.sieve);
+        traces.open(now.mono, &mut self.data.record_validator.sieve);
         let end_before = self.state.store.partition(partition).map(Partition::end);
-        let begun = self.produce_here(now, partition, terms, batch, ticket);
-        if !self.traces.as_mut().is_some_and(|traces| traces.close(&mut self.data.record_judge.sieve)) {
+        let begun = self.produce_local(now, partition, terms, batch, ticket);
+        if !self.traces.as_mut().is_some_and(|traces| traces.close(&mut self.data.record_validator.sieve)) {
             return begun;
         }
         let header = BatchHeader::parse(batch).expect("its records were read");
         let is_waiting = begun.result.is_none();
-        let is_forwarded = is_waiting && self.state.is_left_to_others(partition);
+        let is_forwarded = is_waiting && self.state.is_led_by_other_node(partition);
         let log =
             self.state.store.partition(partition).filter(|log| is_waiting && Some(log.end()) != end_before);
         let appended = log.filter(|_| !is_forwarded).map(|log| {
@@ -61,10 +61,10 @@ impl ShardHost {
         let topic = self.state.catalog.topic_of(partition).map_or("", |topic| &topic.name);
         if let Some(traces) = &mut self.traces {
             let begun = traces::Begun { ticket, topic, partition, header, appended, is_forwarded };
-            traces.handle_begun(now.mono, &mut self.data.record_judge.sieve, &begun);
+            traces.handle_begun(now.mono, &mut self.data.record_validator.sieve, &begun);
         }
         if let Some(result) = &begun.result {
-            self.trace_settled(now.mono, ticket, result);
+            self.trace_completed(now.mono, ticket, result);
         }
         begun
     }
@@ -85,7 +85,12 @@ impl ShardHost {
     }
 
     /// Records the result of a batch.
-    pub(crate) fn trace_settled(&mut self, now: Mono, ticket: Ticket, result: &Result<Appended, PartError>) {
+    pub(crate) fn trace_completed(
+        &mut self,
+        now: Mono,
+        ticket: Ticket,
+        result: &Result<Appended, PartError>,
+    ) {
         if let Some(traces) = &mut self.traces {
             traces.handle_settled(now, ticket, result.as_ref().copied().map_err(|error| error.reason));
         }

@@ -17,7 +17,7 @@ impl ShardHost {
     pub(super) fn respond_when_confirmed(&mut self, now: Mono, id: PartitionId, held: Told) {
         let released =
             self.groups.uncertain.hold(now, self.state.cluster.as_mut(), &self.state.store, id, held);
-        self.tell_offsets(released);
+        self.send_held_offsets(released);
     }
 
     /// Sends the held responses whose wait is over.
@@ -28,10 +28,10 @@ impl ShardHost {
             &self.state.store,
             self.groups.is_closing,
         );
-        self.tell_offsets(released);
+        self.send_held_offsets(released);
     }
 
-    fn tell_offsets(&mut self, released: impl IntoIterator<Item = Released<Told>>) {
+    fn send_held_offsets(&mut self, released: impl IntoIterator<Item = Released<Told>>) {
         for Released { answer: (sender, offsets), holds } in released {
             self.respond_to_sender(
                 sender,

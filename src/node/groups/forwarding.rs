@@ -28,7 +28,7 @@ use crate::peer::{Kind, Peer, PeerFrame, encode};
 const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
 /// How long another node may take to respond if members wait for each other. A member that is redirected after that rejoins and keeps
 /// waiting.
-const MEMBERS_COME_WITHIN: Duration = Duration::from_secs(5 * 60);
+const REMOTE_REBALANCE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
 /// A request that waits for the response of coordinators on another node.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ pub(crate) struct WaitingForGroup {
 impl ShardHost {
     /// Forwards a request if another node coordinates the groups of `partition`. Returns whether the request was forwarded or rejected
     /// here.
-    pub(super) fn ask_other_node(
+    pub(super) fn send_to_node(
         &mut self,
         now: Now,
         number: RequestNumber,
@@ -112,7 +112,7 @@ impl ShardHost {
         let Original { form, body } = original;
         let ask = AskGroup { request: remote_number, api: form.api(), correlation: form.correlation() };
         let waits_for_members = matches!(request, Request::Join(_) | Request::Sync(_));
-        let due = now.mono + if waits_for_members { MEMBERS_COME_WITHIN } else { ANSWERED_WITHIN };
+        let due = now.mono + if waits_for_members { REMOTE_REBALANCE_TIMEOUT } else { ANSWERED_WITHIN };
         let is_sent =
             self.send_to_any(peer, Some((remote_number, due)), encode(Kind::AskGroup, &ask, [body.clone()]));
         let Some(cluster) = self.state.cluster.as_mut().filter(|_| is_sent) else { return false };
@@ -145,7 +145,7 @@ impl ShardHost {
             }
             (ask, Some(partitions)) => {
                 let partition = ask.group().map(|group| PartitionIndex(partition_of(group, partitions)));
-                self.ask_coordinator(now, sender, partition, ask, effects);
+                self.send_to_coordinator(now, sender, partition, ask, effects);
             }
             // The offsets topic is new, and this node does not know it yet.
             (ask, None) => self.respond_to_sender(sender, ask.refuse(GroupError::NotCoordinator)),
@@ -164,7 +164,7 @@ impl ShardHost {
         let asked = self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_group));
         let Some(RemoteRequest::Group(waiting)) = asked else { return };
         if matches!(frame::split(&answer, u32::MAX), Ok(Some(_))) {
-            self.handle_answer_from_elsewhere(waiting.request, waiting.place, answer);
+            self.handle_remote_group_frame(waiting.request, waiting.place, answer);
         } else {
             self.handle_group_no_response(waiting);
         }

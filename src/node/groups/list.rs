@@ -25,9 +25,9 @@ use crate::native;
 use crate::peer::Peer;
 
 /// The number of groups that a shard returns per page.
-const GROUPS_AT_ONCE: usize = 500;
+const GROUPS_PER_CHUNK: usize = 500;
 /// The number of groups merged in one step.
-const GROUPS_A_STEP: usize = 4;
+const GROUPS_PER_STEP: usize = 4;
 
 /// The maximum number of concurrent listings per connection. At the limit, the connection is not read until one completes.
 const LISTS_MAX: usize = 4;
@@ -140,7 +140,7 @@ impl GroupList {
         source.state = State::Over;
         match part {
             Ok(groups) => {
-                if groups.len() == GROUPS_AT_ONCE {
+                if groups.len() == GROUPS_PER_CHUNK {
                     source.state = State::ToAsk(groups.last().map(|group| group.group.clone()));
                 }
                 source.groups.extend(groups.into_iter().map(Listed::Here).filter(|_| self.error.is_none()));
@@ -164,16 +164,16 @@ impl GroupList {
 
     /// Merges the received groups in name order as far as the allowance permits, keeping those that `shows` accepts.
     pub(super) fn merge(&mut self, left: &mut Allowance, shows: impl Fn(&str) -> bool) {
-        while left.is_left() && self.can_tell() {
+        while left.is_left() && self.can_emit() {
             left.spend(1);
-            for _ in 0..GROUPS_A_STEP {
+            for _ in 0..GROUPS_PER_STEP {
                 let sources = self.sources.iter_mut().filter(|source| !source.groups.is_empty());
                 let next = sources.min_by(|one, other| one.groups[0].name().cmp(other.groups[0].name()));
                 let Some(group) = next.and_then(|source| source.groups.pop_front()) else { return };
                 if shows(group.name()) {
                     self.tell(group);
                 }
-                if !self.can_tell() {
+                if !self.can_emit() {
                     return;
                 }
             }
@@ -181,7 +181,7 @@ impl GroupList {
     }
 
     /// Returns whether the next group in name order is known.
-    fn can_tell(&self) -> bool {
+    fn can_emit(&self) -> bool {
         let is_known = |source: &Source| source.state == State::Over || !source.groups.is_empty();
         self.sources.iter().all(is_known) && self.sources.iter().any(|source| !source.groups.is_empty())
     }
@@ -216,15 +216,15 @@ impl GroupList {
     }
 
     /// Marks the listing as queued if it can make progress and is not queued yet. Returns whether the caller has to enqueue it.
-    pub(super) fn get_in_line(&mut self) -> bool {
+    pub(super) fn try_mark_queued(&mut self) -> bool {
         let needs_request =
             |source: &Source| source.groups.is_empty() && matches!(source.state, State::ToAsk(_));
-        let can_continue = self.can_tell() || self.error.is_none() && self.sources.iter().any(needs_request);
+        let can_continue = self.can_emit() || self.error.is_none() && self.sources.iter().any(needs_request);
         can_continue && !core::mem::replace(&mut self.is_in_line, true)
     }
 
     /// Marks the listing as no longer queued.
-    pub(super) fn leave_line(&mut self) {
+    pub(super) fn mark_dequeued(&mut self) {
         self.is_in_line = false;
     }
 
@@ -261,11 +261,11 @@ impl ShardHost {
         if let Some(original) = original.filter(|_| has_log) {
             self.request_remote_group_lists(now, number, &original);
         }
-        self.settle_answers(number);
+        self.advance_group_gather(number);
     }
 
     /// Continues a listing: merges the received pages and requests the next ones.
-    pub(super) fn go_on_with_list(
+    pub(super) fn continue_group_list(
         &mut self,
         now: Now,
         number: RequestNumber,
@@ -273,8 +273,8 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         let Some(Waiting::Groups(GroupGather::List(list))) = self.requests.get_mut(number) else { return };
-        list.leave_line();
-        let judge = Judge::new(&self.state.catalog, self.access.login_desk.logins.demand);
+        list.mark_dequeued();
+        let judge = Judge::new(&self.state.catalog, self.access.login_manager.logins.demand);
         match &list.reader {
             // The forwarding node filters out what its client may not see.
             Reader::Node { .. } => list.merge(left, |_| true),
@@ -322,7 +322,7 @@ impl ShardHost {
             }
         }
         let mut listed_groups = Vec::new();
-        while listed_groups.len() < GROUPS_AT_ONCE
+        while listed_groups.len() < GROUPS_PER_CHUNK
             && let Some((_, (group, mut groups))) = next.pop_first()
         {
             listed_groups.push(group);

@@ -9,7 +9,7 @@ use ringmain_wire::ids::{PartitionIndex, ShardId};
 use super::RequestSender;
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
-use crate::host::outbox::Letter;
+use crate::host::outbox::MailEnvelope;
 
 /// One message in an envelope between shards.
 #[derive(Debug)]
@@ -38,25 +38,25 @@ pub enum GroupPost {
 
 impl ShardHost {
     /// Sends the queued messages.
-    pub(super) fn poll_group_post(&mut self, effects: &mut Effects<Mail>) {
-        for (to, letter) in self.groups.post.poll_letters() {
+    pub(super) fn poll_group_outbox(&mut self, effects: &mut Effects<Mail>) {
+        for (to, letter) in self.groups.post.poll_envelopes() {
             effects.push(Effect::Mail { to, mail: Mail::Groups { letter } });
         }
     }
 
     /// Handles an envelope from another shard.
-    pub(crate) fn handle_group_post(
+    pub(crate) fn handle_group_messages(
         &mut self,
         now: Now,
         from: ShardId,
-        letter: Letter<GroupPost>,
+        letter: MailEnvelope<GroupPost>,
         effects: &mut Effects<Mail>,
     ) {
         for message in self.groups.post.open(from, letter) {
             match message {
                 GroupPost::Ask { request, place, partition, ask } => {
                     let sender = RequestSender::Shard { shard: from, request, place };
-                    self.ask_coordinator(now, sender, partition, ask, effects);
+                    self.send_to_coordinator(now, sender, partition, ask, effects);
                 }
                 GroupPost::Answer { request, place, answer } => {
                     self.handle_group_response(request, place, answer);

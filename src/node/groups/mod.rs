@@ -53,7 +53,7 @@ const GROUPS_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// The maximum number of topic names whose last deletion is remembered.
 const DELETIONS_MAX: usize = 1_000;
 /// The maximum number of deleted topics that are remembered per name.
-const NAMESAKES_MAX: usize = 16;
+const DELETED_IDS_PER_NAME_MAX: usize = 16;
 
 /// The time within which groups get a new coordinator after losing theirs.
 const TAKEN_OVER_WITHIN_MS: i64 = 60_000;
@@ -215,14 +215,14 @@ impl Groups {
     }
 
     /// Returns the topics that have recently gained partitions.
-    fn grown_lately(&self, now: Now) -> impl Iterator<Item = &TopicChange> {
+    fn recently_grown(&self, now: Now) -> impl Iterator<Item = &TopicChange> {
         self.growths.iter().filter(move |&&(at, _)| is_late(now, at)).map(|(_, change)| change)
     }
 
     fn note_deleted(&mut self, topic: &str, id: Option<TopicId>, at: TimestampMs) {
         let (ids, last) = self.deletions.entry(topic.to_owned()).or_default();
         ids.extend(id);
-        if ids.len() > NAMESAKES_MAX {
+        if ids.len() > DELETED_IDS_PER_NAME_MAX {
             ids.remove(0);
         }
         *last = at;
@@ -285,7 +285,7 @@ impl ShardHost {
 
     /// Notifies the coordinators of a metadata change that is about to be applied, if it affects committed offsets. `at` is the time of the
     /// decision: `None` for now, and 0 if it was not logged, as in earlier versions.
-    pub(crate) fn tell_groups(&mut self, change: &Change, at: Option<TimestampMs>) {
+    pub(crate) fn notify_groups(&mut self, change: &Change, at: Option<TimestampMs>) {
         let change = match change {
             Change::DeleteTopic { id } => {
                 let at = at.filter(|at| at.get() > 0);
@@ -341,13 +341,13 @@ impl ShardHost {
                 let slots = self.groups.slots.open.values().filter(|_| !self.groups.is_closing);
                 self.groups.deadline = slots.filter_map(Slot::deadline).min();
             }
-            let has_progressed = self.go_on_with_answers(now, &mut left_for_responses, effects);
+            let has_progressed = self.continue_group_gathers(now, &mut left_for_responses, effects);
             if !has_progressed && !self.work_for_groups(now, &mut left) {
                 break;
             }
         }
         self.poll_uncertain_offsets(now.mono);
-        self.poll_group_post(effects);
+        self.poll_group_outbox(effects);
     }
 
     /// Passes append results and topic changes to the coordinators.

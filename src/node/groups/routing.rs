@@ -10,11 +10,11 @@ use ringmain_shard::time::Now;
 use ringmain_wire::batch::Marker;
 use ringmain_wire::ids::{PartitionId, PartitionIndex, ShardId};
 use ringmain_wire::native::transactions::TransactionErrorCode;
-use ringmain_wire::peer::TransactionAnswer;
+use ringmain_wire::peer::TransactionReply;
 
 use super::list::{GroupList, Reader};
 use super::messages::GroupPost;
-use super::several::SeveralAnswers;
+use super::several::MultiGroupGather;
 use super::slot::Slot;
 use super::{GROUPS_BYTES_MAX, RequestSender, audit};
 use crate::host::ShardHost;
@@ -36,7 +36,7 @@ pub(crate) enum GroupGather {
     /// The response to a single request. From another node it arrives as a complete frame for the client.
     One { reply: Reply, original: Option<Original>, change: PendingChange },
     /// One response for each of several groups.
-    Several(SeveralAnswers),
+    Several(MultiGroupGather),
     /// A list, from all coordinators.
     List(GroupList),
 }
@@ -98,7 +98,7 @@ impl ShardHost {
 
     /// Passes a marker that is committed in one of this shard's offsets partitions to its coordinator. The request waiting under `number`
     /// completes once the marker is applied.
-    pub(crate) fn tell_groups_of_marker(
+    pub(crate) fn notify_groups_of_marker(
         &mut self,
         now: Now,
         number: u64,
@@ -107,7 +107,7 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         let ask = Request::EndTransaction(*marker);
-        self.ask_coordinator(now, RequestSender::Marker(number), Some(partition), ask, effects);
+        self.send_to_coordinator(now, RequestSender::Marker(number), Some(partition), ask, effects);
     }
 
     /// Starts a multi-group request for a client of this shard. `form` specifies the groups.
@@ -120,11 +120,11 @@ impl ShardHost {
     ) -> Flow {
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         let key = connection.reserve_answer();
-        let several = GroupGather::Several(SeveralAnswers::new(from.clone(), Reply { key, form }));
+        let several = GroupGather::Several(MultiGroupGather::new(from.clone(), Reply { key, form }));
         let number = self.requests.insert(Waiting::Groups(several));
         self.send_per_group_requests(now, number, &mut Allowance::new(FIRST_STEPS), effects);
         if let Some(Waiting::Groups(GroupGather::Several(several))) = self.requests.get_mut(number)
-            && !several.has_asked_all()
+            && !several.has_sent_all()
             && let Some(connection) = self.clients.connections.get_mut(&from.connection)
         {
             // Later requests on the connection may have to be ordered after all of these.
@@ -162,7 +162,7 @@ impl ShardHost {
         };
         let group = request.group().expect("a list is no question about one group");
         let id = PartitionId::new(topic.id, PartitionIndex(partition_of(group, topic.partitions)));
-        if self.ask_other_node(now, number, id, &request) {
+        if self.send_to_node(now, number, id, &request) {
             return;
         }
         self.ask_shard(now, self.state.owner(id), (number, place), Some(id.index), request, effects);
@@ -180,7 +180,7 @@ impl ShardHost {
     ) {
         if shard == self.state.identity.shard {
             let sender = RequestSender::Shard { shard, request, place };
-            self.ask_coordinator(now, sender, partition, ask, effects);
+            self.send_to_coordinator(now, sender, partition, ask, effects);
         } else {
             self.groups.post.push(shard, GroupPost::Ask { request, place, partition, ask });
         }
@@ -210,7 +210,7 @@ impl ShardHost {
             self.poll_slot(now, partition, effects);
         }
         let may_lack_topics = self.state.may_lack_topics();
-        let topics = Judge::new(&self.state.catalog, self.access.login_desk.logins.demand);
+        let topics = Judge::new(&self.state.catalog, self.access.login_manager.logins.demand);
         if let Request::Commit(commit) | Request::CommitInTransaction(_, commit) = &ask
             && may_lack_topics
             && commit.offsets.iter().any(|offset| !topics.has(&offset.topic, offset.partition))
@@ -246,7 +246,7 @@ impl ShardHost {
         let (shard, request, place) = match sender {
             RequestSender::Shard { shard, request, place } => (shard, request, place),
             RequestSender::Marker(number) if answer == Answer::EndTransaction(Ok(())) => {
-                return self.transactions.respond_by_number(number, TransactionAnswer::Marked);
+                return self.transactions.respond_by_number(number, TransactionReply::Marked);
             }
             RequestSender::Marker(number) => {
                 return self.transactions.respond_by_number(number, TransactionErrorCode::Loading);
@@ -264,7 +264,7 @@ impl ShardHost {
 
     /// Handles a coordinator's response.
     pub(super) fn handle_group_response(&mut self, number: RequestNumber, place: u32, answer: Answer) {
-        let judge = Judge::new(&self.state.catalog, self.access.login_desk.logins.demand);
+        let judge = Judge::new(&self.state.catalog, self.access.login_manager.logins.demand);
         match (self.requests.get_mut(number), answer) {
             (Some(Waiting::Groups(GroupGather::One { .. })), answer) => {
                 if let Some(Waiting::Groups(GroupGather::One { reply, change, .. })) =
@@ -277,21 +277,21 @@ impl ShardHost {
             (Some(Waiting::Groups(GroupGather::Several(several))), answer) => {
                 audit::finish(&mut self.access.audit, several.take_change(place), &answer);
                 several.handle_response(place, answer, judge);
-                self.settle_answers(number);
+                self.advance_group_gather(number);
             }
             (Some(Waiting::Groups(GroupGather::List(list))), Answer::List(part)) => {
                 list.handle_part(place, part);
-                self.settle_answers(number);
+                self.advance_group_gather(number);
             }
             (_, answer) => unreachable!("{answer:?} answers no question"),
         }
     }
 
     /// Handles a response frame from a coordinator on another node.
-    pub(super) fn handle_answer_from_elsewhere(&mut self, number: RequestNumber, place: u32, frame: Bytes) {
+    pub(super) fn handle_remote_group_frame(&mut self, number: RequestNumber, place: u32, frame: Bytes) {
         if let Some(Waiting::Groups(GroupGather::List(list))) = self.requests.get_mut(number) {
             list.handle_frame(place, &frame);
-            self.settle_answers(number);
+            self.advance_group_gather(number);
         } else if let Some(Waiting::Groups(GroupGather::One { reply, change, .. })) =
             self.requests.remove(number)
         {

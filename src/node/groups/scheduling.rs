@@ -81,7 +81,7 @@ impl Pieces {
 
 impl ShardHost {
     /// Passes a request to one coordinator of this shard or to all: now, or in a later iteration if this one's allowance is used up.
-    pub(super) fn ask_coordinator(
+    pub(super) fn send_to_coordinator(
         &mut self,
         now: Now,
         sender: RequestSender,
@@ -131,7 +131,7 @@ impl ShardHost {
                 }
             }
         }
-        self.settle_answers(number);
+        self.advance_group_gather(number);
     }
 
     /// Begins the audit line for one group of a multi-group request.
@@ -152,12 +152,12 @@ impl ShardHost {
     }
 
     /// Responds to a multi-group request if it is complete, or queues it if it can continue.
-    pub(super) fn settle_answers(&mut self, number: RequestNumber) {
+    pub(super) fn advance_group_gather(&mut self, number: RequestNumber) {
         let Some(Waiting::Groups(gather)) = self.requests.get_mut(number) else { return };
         let (is_over, needs_queueing) = match gather {
             GroupGather::One { .. } => return,
-            GroupGather::Several(several) => (several.is_over(), several.get_in_line()),
-            GroupGather::List(list) => (list.is_over(), list.get_in_line()),
+            GroupGather::Several(several) => (several.is_over(), several.try_mark_queued()),
+            GroupGather::List(list) => (list.is_over(), list.try_mark_queued()),
         };
         if needs_queueing {
             self.groups.pieces.going.push_back(number);
@@ -175,7 +175,7 @@ impl ShardHost {
     }
 
     /// Continues the next queued multi-group request. Returns whether there was one, and time for it.
-    pub(super) fn go_on_with_answers(
+    pub(super) fn continue_group_gathers(
         &mut self,
         now: Now,
         left: &mut Allowance,
@@ -187,15 +187,15 @@ impl ShardHost {
         let Some(number) = self.groups.pieces.going.pop_front() else { return false };
         match self.requests.get_mut(number) {
             Some(Waiting::Groups(GroupGather::Several(several))) => {
-                several.leave_line();
+                several.mark_dequeued();
                 if !self.clients.connections.contains_key(&several.reply().key.connection) {
                     several.give_up();
                 }
                 self.send_per_group_requests(now, number, left, effects);
             }
             Some(Waiting::Groups(GroupGather::List(_))) => {
-                self.go_on_with_list(now, number, left, effects);
-                self.settle_answers(number);
+                self.continue_group_list(now, number, left, effects);
+                self.advance_group_gather(number);
             }
             // The request has already completed.
             _ => {}
@@ -212,7 +212,7 @@ impl ShardHost {
         if let Some(coordinator) = self.groups.slots.open.get_mut(&partition).and_then(Slot::coordinator) {
             coordinator.work(
                 now,
-                &Judge::new(&self.state.catalog, self.access.login_desk.logins.demand),
+                &Judge::new(&self.state.catalog, self.access.login_manager.logins.demand),
                 left,
             );
             self.groups.touched.insert(partition);

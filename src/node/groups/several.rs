@@ -17,7 +17,7 @@ const UNDER_WAY_MAX: usize = 256;
 
 /// The coordinator responses that one client request is waiting for.
 #[derive(Debug)]
-pub(crate) struct SeveralAnswers {
+pub(crate) struct MultiGroupGather {
     pub(super) from: Requester,
     reply: Reply,
     /// The audit lines of the requests in flight, by position.
@@ -25,12 +25,12 @@ pub(crate) struct SeveralAnswers {
     /// The responses to the requests from position `told` on. Each is encoded once all earlier ones have been.
     answers: VecDeque<Option<Answer>>,
     told: u32,
-    has_asked_all: bool,
+    has_sent_all: bool,
     /// The request is queued to continue when there is time.
     is_in_line: bool,
 }
 
-impl SeveralAnswers {
+impl MultiGroupGather {
     /// Starts a multi-group request. The form of `reply` supplies the per-group requests.
     pub(super) fn new(from: Requester, reply: Reply) -> Self {
         Self {
@@ -39,7 +39,7 @@ impl SeveralAnswers {
             changes: BTreeMap::new(),
             answers: VecDeque::new(),
             told: 0,
-            has_asked_all: false,
+            has_sent_all: false,
             is_in_line: false,
         }
     }
@@ -54,11 +54,11 @@ impl SeveralAnswers {
 
     /// Returns the next per-group request and its position.
     pub(super) fn poll_request(&mut self) -> Option<(u32, Request)> {
-        if self.has_asked_all || self.answers.len() == UNDER_WAY_MAX {
+        if self.has_sent_all || self.answers.len() == UNDER_WAY_MAX {
             return None;
         }
         let Some(request) = self.reply.form.next_group_request() else {
-            self.has_asked_all = true;
+            self.has_sent_all = true;
             return None;
         };
         let position = self.told + self.answers.len() as u32;
@@ -72,7 +72,7 @@ impl SeveralAnswers {
 
     /// Stops sending requests, because the client has disconnected.
     pub(super) fn give_up(&mut self) {
-        self.has_asked_all = true;
+        self.has_sent_all = true;
     }
 
     /// Handles a coordinator's response. The client gets only what it is authorized to see.
@@ -86,22 +86,22 @@ impl SeveralAnswers {
 
     /// Returns whether all responses have been encoded.
     pub(super) fn is_over(&self) -> bool {
-        self.has_asked_all && self.answers.is_empty()
+        self.has_sent_all && self.answers.is_empty()
     }
 
     /// Returns whether all per-group requests have been sent.
-    pub(super) fn has_asked_all(&self) -> bool {
-        self.has_asked_all
+    pub(super) fn has_sent_all(&self) -> bool {
+        self.has_sent_all
     }
 
     /// Marks the request as queued if it can send more and is not queued yet. Returns whether the caller has to enqueue it.
-    pub(super) fn get_in_line(&mut self) -> bool {
-        let can_continue = !self.has_asked_all && self.answers.len() < UNDER_WAY_MAX;
+    pub(super) fn try_mark_queued(&mut self) -> bool {
+        let can_continue = !self.has_sent_all && self.answers.len() < UNDER_WAY_MAX;
         can_continue && !core::mem::replace(&mut self.is_in_line, true)
     }
 
     /// Marks the request as no longer queued.
-    pub(super) fn leave_line(&mut self) {
+    pub(super) fn mark_dequeued(&mut self) {
         self.is_in_line = false;
     }
 }

@@ -34,7 +34,7 @@ const GROUP_STEPS: usize = 5;
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// A node that takes over groups may learn of topics later than of their offsets, so it considers no topic deleted before this time has
 /// passed.
-const METADATA_COMES_WITHIN: Duration = Duration::from_secs(60);
+const METADATA_CATCH_UP_TIME: Duration = Duration::from_secs(60);
 
 /// A coordinator slot: a partition led by this shard, and the coordinator of its groups.
 pub(super) type Slot = coordinator_runtime::Slot<GroupState>;
@@ -201,7 +201,7 @@ impl ShardHost {
             let seed = self.groups.draw_seed();
             Box::new(Coordinator::new(now, self.groups.settings.clone(), seed))
         });
-        let topics = Judge::new(&self.state.catalog, self.access.login_desk.logins.demand);
+        let topics = Judge::new(&self.state.catalog, self.access.login_manager.logins.demand);
         while slot.state.loading.restore_next(now, coordinator, &topics) {
             self.groups.pieces.note_loading(GROUP_STEPS);
             if !self.groups.pieces.can_load() {
@@ -214,10 +214,10 @@ impl ShardHost {
             tracing::warn!(%index, unreadable, "records of {OFFSETS_TOPIC} cannot be read and are skipped");
         }
         coordinator.forget_deleted_topics(now, &self.groups.deletions);
-        let grown = self.groups.grown_lately(now).filter(|change| !changes.contains(change));
+        let grown = self.groups.recently_grown(now).filter(|change| !changes.contains(change));
         grown.for_each(|change| coordinator.handle_topic(now, change.clone()));
         changes.into_iter().for_each(|change| coordinator.handle_topic(now, change));
-        let delay = if self.state.cluster.is_some() { METADATA_COMES_WITHIN } else { Duration::ZERO };
+        let delay = if self.state.cluster.is_some() { METADATA_CATCH_UP_TIME } else { Duration::ZERO };
         slot.state.topics_checked_at = Some(now.mono + delay);
         if coordinator.groups() > 0 {
             tracing::debug!(%index, groups = coordinator.groups(), unknown, "consumer groups are loaded");
@@ -261,7 +261,7 @@ impl ShardState {
             return;
         }
         if self.may_lack_topics() {
-            slot.state.topics_checked_at = Some(now.mono + METADATA_COMES_WITHIN);
+            slot.state.topics_checked_at = Some(now.mono + METADATA_CATCH_UP_TIME);
         } else if let Some(coordinator) = slot.coordinator() {
             coordinator.forget_unknown_topics(now);
         }

@@ -59,7 +59,7 @@ fn write(host: &mut ShardHost, record: &Record) {
 }
 
 #[test]
-fn what_comes_behind_the_part_of_groups_begins_another_turn() {
+fn events_after_the_group_phase_trigger_another_iteration() {
     let mut host = ShardHost::new(testing::config(ShardId(0), 1));
     let now = Now { mono: Mono(1_000_000_000), wall: TimestampMs(1_800_000_000_000) };
     let finish_turn = |host: &mut ShardHost| {
@@ -79,7 +79,7 @@ fn what_comes_behind_the_part_of_groups_begins_another_turn() {
 }
 
 #[test]
-fn nobody_is_warned_of_a_topic_that_another_shard_was_faster_to_create() {
+fn no_warning_when_another_shard_created_the_topic_first() {
     let mut host = ShardHost::new(testing::config(ShardId(0), 1));
     let refusal = Refusal { reason: Reason::TopicExists, message: "it exists".to_owned() };
     let decision = Err(refusal);
@@ -89,7 +89,7 @@ fn nobody_is_warned_of_a_topic_that_another_shard_was_faster_to_create() {
 }
 
 #[test]
-fn a_coordinator_begins_when_all_is_committed_that_those_before_it_have_written() {
+fn coordinator_starts_once_all_records_of_its_predecessors_are_committed() {
     // As where the voters of a partition change while its leader writes a group down.
     let record = Record::Group { group: "readers".into(), generation: Some(Generation::default()) };
     let mut node = testing::TestNode::new(1, |host| begin(host, &record));
@@ -118,13 +118,13 @@ fn committed(node: &testing::TestNode) -> usize {
 }
 
 #[test]
-fn offsets_of_a_topic_that_was_deleted_while_they_were_read_are_not_those_of_the_next_one() {
+fn offsets_of_a_topic_deleted_during_loading_do_not_apply_to_its_successor() {
     let record = offset();
     let mut node = testing::TestNode::new(1, |host| {
         let mut host = begin(host, &record);
         host.state.catalog.apply(&create(2, "orders"));
         for change in [Change::DeleteTopic { id: TopicId([2; 16]) }, create(3, "orders")] {
-            host.tell_groups(&change, None);
+            host.notify_groups(&change, None);
             host.state.catalog.apply(&change);
         }
         host
@@ -134,14 +134,14 @@ fn offsets_of_a_topic_that_was_deleted_while_they_were_read_are_not_those_of_the
 }
 
 #[test]
-fn offsets_of_a_topic_that_was_deleted_before_their_coordinator_began_are_not_those_of_the_next_one() {
+fn offsets_of_a_topic_deleted_before_the_coordinator_started_do_not_apply_to_its_successor() {
     // They were committed at 1.
     for (deleted_at, kept) in [(0, 1), (1, 0)] {
         let record = offset();
         let mut node = testing::TestNode::new(1, |mut host| {
             host.state.catalog.apply(&create(2, "orders"));
             for change in [Change::DeleteTopic { id: TopicId([2; 16]) }, create(3, "orders")] {
-                host.tell_groups(&change, None);
+                host.notify_groups(&change, None);
                 host.state.catalog.apply(&change);
             }
             // Another node coordinates until now.
@@ -159,7 +159,7 @@ fn all_topics_of_a_name_that_were_deleted_are_remembered() {
     let now = Now { mono: Mono(1), wall: TimestampMs(1_800_000_000_000) };
     for id in 2..4 {
         for change in [create(id, "orders"), Change::DeleteTopic { id: TopicId([id; 16]) }] {
-            host.tell_groups(&change, None);
+            host.notify_groups(&change, None);
             host.state.catalog.apply(&change);
         }
     }
@@ -169,7 +169,7 @@ fn all_topics_of_a_name_that_were_deleted_are_remembered() {
 }
 
 #[test]
-fn offsets_are_kept_where_nobody_knows_when_another_topic_of_that_name_was_deleted() {
+fn offsets_are_kept_if_the_deletion_time_of_a_same_named_topic_is_unknown() {
     let record = offset();
     let mut node = testing::TestNode::new(1, |mut host| {
         host.state.catalog.apply(&create(2, "orders"));
@@ -195,7 +195,7 @@ fn partitions_that_were_added_just_before_their_coordinator_began_are_read_from_
         let mut node = testing::TestNode::new(1, |mut host| {
             host.state.catalog.apply(&create(2, "orders"));
             let grown = Change::AddPartitions { id: TopicId([2; 16]), partitions: 2 };
-            host.tell_groups(&grown, Some(at));
+            host.notify_groups(&grown, Some(at));
             host.state.catalog.apply(&grown);
             // Another node coordinates until now.
             host.pass_on(now);
@@ -214,7 +214,7 @@ fn partitions_that_were_added_just_before_their_coordinator_began_are_read_from_
 }
 
 #[test]
-fn offsets_are_not_forgotten_by_a_node_that_hears_nobody_who_knows_their_topic() {
+fn isolated_node_keeps_offsets_of_topics_it_does_not_know() {
     let this = Introduction { node: NodeId(1), ..Introduction::default() };
     let mut node = testing::TestNode::new(1, |host| {
         let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
@@ -240,7 +240,7 @@ fn offsets_are_not_forgotten_by_a_node_that_hears_nobody_who_knows_their_topic()
 }
 
 #[test]
-fn a_commit_that_lay_here_while_its_node_stood_still_takes_no_group_back() {
+fn commit_queued_during_a_node_pause_does_not_rewind_the_group() {
     let this = Introduction { node: NodeId(1), ..Introduction::default() };
     let mut node = testing::TestNode::new(1, |host| {
         let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
@@ -283,7 +283,7 @@ fn a_shard_that_stops_does_not_wait_for_what_is_due_to_its_groups() {
 }
 
 #[test]
-fn groups_that_cannot_be_read_for_want_of_descriptors_are_read_later() {
+fn loading_groups_is_retried_after_running_out_of_descriptors() {
     let mut host = ShardHost::new(testing::config(ShardId(0), 1));
     let id = SlotId { partition: PartitionIndex(0), number: 1 };
     let partition = PartitionId::new(TopicId([1; 16]), id.partition);

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use ringmain_shard::time::Mono;
 
-pub(crate) use self::changes::{Impact, Outcome, PendingChange, quoted, tell_changed};
+pub(crate) use self::changes::{Impact, Outcome, PendingChange, log_change, quoted};
 use ringmain_access::permissions::{ANONYMOUS, Wish};
 
 /// Minimum interval between two log lines about the same denial.
@@ -19,7 +19,7 @@ const REPEAT_EVERY: Duration = Duration::from_secs(60);
 /// Maximum number of denials tracked for deduplication.
 const REMEMBERED_MAX: usize = 1_024;
 /// Maximum number of denials tracked per user, so that one user cannot crowd out the others.
-const REMEMBERED_EACH: usize = 128;
+const REMEMBERED_PER_USER: usize = 128;
 /// Maximum number of denials logged per iteration; the rest are only counted.
 const NOTED_MAX: usize = 64;
 
@@ -87,10 +87,10 @@ impl Audit {
             *told = now;
             return Some(core::mem::take(repeats));
         }
-        if self.told.len() >= REMEMBERED_EACH {
+        if self.told.len() >= REMEMBERED_PER_USER {
             self.told.retain(|_, (told, _)| now.since(*told) < REPEAT_EVERY);
             let own = self.told.keys().filter(|known| known.wish.user == refused.wish.user);
-            if self.told.len() >= REMEMBERED_MAX || own.count() >= REMEMBERED_EACH {
+            if self.told.len() >= REMEMBERED_MAX || own.count() >= REMEMBERED_PER_USER {
                 return None;
             }
         }
@@ -153,7 +153,7 @@ mod tests {
         assert_eq!((audit.noted.borrow().len(), audit.refused()), (NOTED_MAX, 2 * REMEMBERED_MAX as u64));
         let told = (0..2 * REMEMBERED_MAX)
             .filter(|number| audit.count(Mono(0), &refused(&number.to_string())).is_some());
-        assert_eq!(told.count(), REMEMBERED_EACH);
+        assert_eq!(told.count(), REMEMBERED_PER_USER);
         assert_eq!(audit.count(Mono(0) + REPEAT_EVERY, &refused("new")), Some(0));
     }
 }

@@ -10,14 +10,14 @@ use crate::host::components::{Clients, ShardState};
 impl ShardHost {
     /// Submits the latency-critical work that has come up in this iteration. The rest of the iteration polls much more, mostly finding
     /// nothing.
-    pub(super) fn let_awaited_go(&mut self, now: Now, effects: &mut Effects<Mail>) {
+    pub(super) fn submit_urgent_work(&mut self, now: Now, effects: &mut Effects<Mail>) {
         self.stages.handle_time(now.mono);
         if !self.state.poll_replica_progress(now.mono) {
             return;
         }
         self.handle_completions(now.mono, effects);
         let before_writes = effects.len();
-        self.state.store.let_groups_go(now, effects);
+        self.state.store.start_groups_early(now, effects);
         let has_batches = effects.len() > before_writes;
         self.state.send_urgent_replica_messages(now.mono, has_batches, effects);
         self.state.send_ahead_of(before_writes, now.mono, effects);

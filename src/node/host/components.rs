@@ -12,21 +12,21 @@ use ringmain_wire::ids::{LeaderEpoch, PartitionId};
 use super::audit::Audit;
 use super::congestion::Congestion;
 use super::connection::Connection;
-use super::frame_budget::FrameRoom;
+use super::frame_budget::FrameBudget;
 use super::incremental_responses::IncrementalResponses;
 use super::lending::Lending;
-use super::logins::LoginDesk;
-use super::node_info::EncryptionTold;
+use super::logins::LoginManager;
+use super::node_info::EncryptionStats;
 use super::slow_clients::SlowClients;
 use super::turns::Turns;
 use super::{Identity, Truncated};
 use crate::cluster::Cluster;
 use crate::cluster::drivers::Drivers;
 use crate::cluster::growth::Growth;
-use crate::data::list_offsets::Lookings;
+use crate::data::list_offsets::PendingOffsetLookups;
 use crate::data::order::Refusals;
-use crate::data::records::RecordJudge;
-use crate::metadata::adjusting::Adjusting;
+use crate::data::records::RecordValidator;
+use crate::metadata::adjusting::PendingAdjustments;
 use crate::metadata::leaving::Leaving;
 use crate::metadata::producer_ids::ProducerIds;
 use crate::peer::Links;
@@ -59,7 +59,7 @@ pub(crate) struct Clients {
     /// Connections whose next frame is no longer blocked.
     pub(crate) resumed: Vec<ConnectionId>,
     pub(crate) turns: Turns,
-    pub(crate) frame_room: FrameRoom,
+    pub(crate) frame_room: FrameBudget,
     pub(crate) slow_clients: SlowClients,
     pub(crate) wrong_ports: WrongPorts,
     pub(crate) incremental_responses: IncrementalResponses,
@@ -68,25 +68,25 @@ pub(crate) struct Clients {
 /// Authentication, and the audit log.
 #[derive(Debug)]
 pub(crate) struct AccessControl {
-    pub(crate) login_desk: LoginDesk,
+    pub(crate) login_manager: LoginManager,
     pub(crate) audit: Audit,
-    pub(crate) encryption: Option<EncryptionTold>,
+    pub(crate) encryption: Option<EncryptionStats>,
 }
 
 /// The state of produce, fetch and offset requests between iterations of the event loop.
 #[derive(Debug)]
 pub(crate) struct DataPath {
     pub(crate) congestion: Congestion,
-    pub(crate) record_judge: RecordJudge,
+    pub(crate) record_validator: RecordValidator,
     pub(crate) refusals: Refusals,
     pub(crate) lending: Lending,
-    pub(crate) lookings: Lookings,
+    pub(crate) offset_lookups: PendingOffsetLookups,
 }
 
 /// Work that follows from metadata changes, and producer ids.
 #[derive(Debug)]
 pub(crate) struct MetadataWork {
     pub(crate) producer_ids: ProducerIds,
-    pub(crate) adjusting: Adjusting,
+    pub(crate) adjusting: PendingAdjustments,
     pub(crate) leaving: Leaving,
 }

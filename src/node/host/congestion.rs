@@ -25,7 +25,7 @@ use crate::peer::Peer;
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Memory limit for queued forwarded batches. Beyond it, the oldest are passed to the store, which accepts or rejects them. Passing the
 /// newest instead would reorder a producer's batches.
-const SENT_ON_BYTES_MAX: usize = 16 << 20;
+const FORWARDED_BYTES_MAX: usize = 16 << 20;
 
 /// The requests waiting for capacity in one shard's store.
 #[derive(Debug, Default)]
@@ -37,7 +37,7 @@ pub(crate) struct Congestion {
     /// Connections that reached the head of the queue and then had to wait for another shard.
     passed: BTreeSet<ConnectionId>,
     /// Total size of the queued forwarded batches, in bytes.
-    sent_on_bytes: usize,
+    forwarded_bytes: usize,
     /// The number of requests that have had to wait.
     waits: u64,
     /// Total time the queue was non-empty, up to when it last became empty; `occupied_since` is when it became non-empty again.
@@ -58,8 +58,9 @@ impl Demand {
         host: &ShardHost,
         batches: impl Iterator<Item = (PartitionId, &'a [u8])> + Clone,
     ) -> Self {
-        let stored = batches
-            .filter(|&(partition, batch)| !is_too_large(batch) && !host.state.is_left_to_others(partition));
+        let stored = batches.filter(|&(partition, batch)| {
+            !is_too_large(batch) && !host.state.is_led_by_other_node(partition)
+        });
         let priority = host.hot.windows.priority(stored.clone().map(|(partition, _)| partition));
         Self { bytes: stored.map(|(_, batch)| batch.len()).sum(), priority }
     }
@@ -69,14 +70,14 @@ impl Demand {
         match self.priority {
             Priority::Bulk(partition) if windows.is_full(partition) => false,
             Priority::High if store.fits_now(self.bytes) => true,
-            _ => store.has_room_for(self.bytes),
+            _ => store.has_capacity_for(self.bytes),
         }
     }
 }
 
 /// Batches forwarded by another shard or node.
 #[derive(Debug)]
-pub(crate) enum SentOn {
+pub(crate) enum ForwardedProduce {
     /// Forwarded by another shard of this node, as part of one of its requests.
     Shard {
         /// The forwarding shard.
@@ -107,7 +108,7 @@ pub(crate) enum SentOn {
 #[derive(Debug)]
 enum Who {
     Connection(ConnectionId),
-    SentOn(SentOn),
+    ForwardedProduce(ForwardedProduce),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -147,7 +148,11 @@ impl Congestion {
     /// Returns the memory of queued forwarded requests, including batches that need no store capacity. Batches from connections count as
     /// frames.
     pub(crate) const fn memory(&self) -> MemoryOwner {
-        MemoryOwner { name: "waiting_batches", bytes: self.sent_on_bytes, bytes_max: Some(SENT_ON_BYTES_MAX) }
+        MemoryOwner {
+            name: "waiting_batches",
+            bytes: self.forwarded_bytes,
+            bytes_max: Some(FORWARDED_BYTES_MAX),
+        }
     }
 
     /// Whether the next request of `connection` has to wait; [`Congestion::admit`] returns it when it can proceed.
@@ -179,7 +184,7 @@ impl Congestion {
 
     /// Called when the next request of `connection` has to wait for another shard. If it was already admitted here, it does not queue here
     /// again: it would otherwise alternate between the two queues for as long as both shards are busy.
-    pub(crate) fn keep_turn(&mut self, connection: ConnectionId) {
+    pub(crate) fn keep_admission(&mut self, connection: ConnectionId) {
         let is_admitted = |admitted: &mut Admitted| {
             admitted.connection == connection && (!admitted.is_served || admitted.is_overdue)
         };
@@ -201,13 +206,13 @@ impl Congestion {
     /// Whether a forwarded batch for `partition` is queued. Later batches must not overtake it, even if another node leads the partition
     /// and they need no capacity.
     fn holds(&self, partition: PartitionId) -> bool {
-        self.waiting.iter().any(|waiting| waiting.who.has_sent_on(partition))
+        self.waiting.iter().any(|waiting| waiting.who.has_forwarded_batch(partition))
     }
 
     /// Queues forwarded batches.
-    fn hold(&mut self, now: Mono, forwarded: SentOn, demand: Demand) {
-        let who = Who::SentOn(forwarded);
-        self.sent_on_bytes += who.held_bytes();
+    fn hold(&mut self, now: Mono, forwarded: ForwardedProduce, demand: Demand) {
+        let who = Who::ForwardedProduce(forwarded);
+        self.forwarded_bytes += who.held_bytes();
         self.push(now, who, demand);
     }
 
@@ -228,18 +233,19 @@ impl Congestion {
         if let Who::Connection(connection) = who {
             self.admitted = Some(Admitted { connection, is_overdue: due <= now, is_served: false });
         }
-        self.sent_on_bytes -= who.held_bytes();
+        self.forwarded_bytes -= who.held_bytes();
         Some(who)
     }
 
     /// Dequeues the oldest forwarded request if the forwarded batches exceed their memory limit.
     fn take_excess(&mut self) -> Option<Who> {
-        if self.sent_on_bytes <= SENT_ON_BYTES_MAX {
+        if self.forwarded_bytes <= FORWARDED_BYTES_MAX {
             return None;
         }
-        let first = self.waiting.iter().position(|waiting| matches!(waiting.who, Who::SentOn(_)))?;
+        let first =
+            self.waiting.iter().position(|waiting| matches!(waiting.who, Who::ForwardedProduce(_)))?;
         let Waiting { who, .. } = self.waiting.remove(first)?;
-        self.sent_on_bytes -= who.held_bytes();
+        self.forwarded_bytes -= who.held_bytes();
         Some(who)
     }
 
@@ -255,8 +261,9 @@ impl Congestion {
     /// connection is open the peer waits for responses, even if it is silent or this node's connection to it is lost.
     pub(crate) fn forget_peer(&mut self, lost: Peer) {
         self.waiting.retain(|Waiting { who, .. }| {
-            let is_lost = matches!(who, Who::SentOn(SentOn::Peer { peer, .. }) if *peer == lost);
-            self.sent_on_bytes -= if is_lost { who.held_bytes() } else { 0 };
+            let is_lost =
+                matches!(who, Who::ForwardedProduce(ForwardedProduce::Peer { peer, .. }) if *peer == lost);
+            self.forwarded_bytes -= if is_lost { who.held_bytes() } else { 0 };
             !is_lost
         });
     }
@@ -267,19 +274,23 @@ impl Who {
     fn held_bytes(&self) -> usize {
         match self {
             Self::Connection(_) => 0,
-            Self::SentOn(SentOn::Shard { batches, .. }) => batches.iter().map(|sent| sent.batch.len()).sum(),
-            Self::SentOn(SentOn::Peer { batch, .. }) => batch.len(),
+            Self::ForwardedProduce(ForwardedProduce::Shard { batches, .. }) => {
+                batches.iter().map(|sent| sent.batch.len()).sum()
+            }
+            Self::ForwardedProduce(ForwardedProduce::Peer { batch, .. }) => batch.len(),
         }
     }
 
     /// Whether this request holds a forwarded batch for `partition`.
-    fn has_sent_on(&self, partition: PartitionId) -> bool {
+    fn has_forwarded_batch(&self, partition: PartitionId) -> bool {
         match self {
             Self::Connection(_) => false,
-            Self::SentOn(SentOn::Shard { batches, .. }) => {
+            Self::ForwardedProduce(ForwardedProduce::Shard { batches, .. }) => {
                 batches.iter().any(|sent| sent.partition == partition)
             }
-            Self::SentOn(SentOn::Peer { partition: waiting, .. }) => *waiting == partition,
+            Self::ForwardedProduce(ForwardedProduce::Peer { partition: waiting, .. }) => {
+                *waiting == partition
+            }
         }
     }
 }
@@ -292,7 +303,12 @@ impl Waiting {
 
 impl ShardHost {
     /// Whether a produce request with this demand on the shard's own store has to wait.
-    pub(crate) fn must_wait_for_room(&mut self, now: Mono, connection: ConnectionId, demand: Demand) -> bool {
+    pub(crate) fn must_wait_for_capacity(
+        &mut self,
+        now: Mono,
+        connection: ConnectionId,
+        demand: Demand,
+    ) -> bool {
         if demand.bytes == 0 {
             // Another node may have become the leader of its partitions while it was waiting.
             self.data.congestion.forget(connection);
@@ -324,17 +340,17 @@ impl ShardHost {
                 // The connection may have closed, or may have too many pending responses to be read.
                 self.data.congestion.admitted = None;
             }
-            Who::SentOn(SentOn::Shard { shard, request, acks, batches }) => {
+            Who::ForwardedProduce(ForwardedProduce::Shard { shard, request, acks, batches }) => {
                 self.produce_for(now, shard, request, acks, &batches, effects);
             }
-            Who::SentOn(SentOn::Peer { peer, request, partition, acks, batch }) => {
+            Who::ForwardedProduce(ForwardedProduce::Peer { peer, request, partition, acks, batch }) => {
                 self.produce_for_peer(now, peer, request, partition, acks, &batch);
             }
         }
     }
 
     /// Queues `forwarded` until its demand fits.
-    fn hold(&mut self, now: Now, forwarded: SentOn, demand: Demand, effects: &mut Effects<Mail>) {
+    fn hold(&mut self, now: Now, forwarded: ForwardedProduce, demand: Demand, effects: &mut Effects<Mail>) {
         self.data.congestion.hold(now.mono, forwarded, demand);
         while let Some(who) = self.data.congestion.take_excess() {
             self.resume_producer(now, who, effects);
@@ -342,7 +358,7 @@ impl ShardHost {
     }
 
     /// Handles batches that another shard has forwarded from its clients.
-    pub(super) fn handle_sent_by_shard(
+    pub(super) fn handle_forwarded_by_shard(
         &mut self,
         now: Now,
         (shard, request): (ShardId, RequestNumber),
@@ -357,14 +373,14 @@ impl ShardHost {
             .must_hold(demand, |demand| demand.fits(&mut self.state.store, &self.hot.windows))
             || batches.iter().any(|sent| self.data.congestion.holds(sent.partition))
         {
-            self.hold(now, SentOn::Shard { shard, request, acks, batches }, demand, effects);
+            self.hold(now, ForwardedProduce::Shard { shard, request, acks, batches }, demand, effects);
         } else {
             self.produce_for(now, shard, request, acks, &batches, effects);
         }
     }
 
     /// Handles a batch that another node has forwarded.
-    pub(crate) fn handle_sent_by_peer(
+    pub(crate) fn handle_forwarded_by_peer(
         &mut self,
         now: Now,
         (peer, request): (Peer, u64),
@@ -381,7 +397,7 @@ impl ShardHost {
             || self.data.congestion.holds(partition)
         {
             let batch = Bytes::copy_from_slice(batch);
-            self.hold(now, SentOn::Peer { peer, request, partition, acks, batch }, demand, effects);
+            self.hold(now, ForwardedProduce::Peer { peer, request, partition, acks, batch }, demand, effects);
         } else {
             self.produce_for_peer(now, peer, request, partition, acks, batch);
         }

@@ -14,7 +14,7 @@ use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::ShardId;
 
-use super::frame_budget::{FrameRoom, buffer_bytes};
+use super::frame_budget::{FrameBudget, buffer_bytes};
 use super::mail::RequestNumber;
 pub use super::phase::Phase;
 pub use super::protocol::Protocol;
@@ -41,9 +41,9 @@ const RECORDS_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// A connection is closed if a response is not read within this time, because it holds memory that others wait for.
 const TAKEN_WITHIN: Duration = Duration::from_secs(30);
 /// A client that reads this many bytes per second never times out: a batch is sent whole, however large it is.
-const TAKEN_A_SECOND: usize = 64 * 1024;
+const READ_BYTES_PER_SECOND_MIN: usize = 64 * 1024;
 /// A client that takes longer than this to read a response with records gets smaller responses, well before it would be disconnected.
-const TAKEN_SLOWLY: Duration = Duration::from_secs(8);
+const SLOW_READ_THRESHOLD: Duration = Duration::from_secs(8);
 /// Maximum number of segments per send.
 const SEND_SEGMENTS_MAX: usize = 512;
 /// Maximum bytes per send, unless a single response is larger.
@@ -87,9 +87,9 @@ pub struct Connection {
     stalled: bool,
     /// A request that spans several iterations. Later requests wait until it has been responded to.
     long_request: Option<AnswerKey>,
-    /// Response slots in request order; the first has position `first_place`.
+    /// Response slots in request order; the first has position `first_position`.
     answers: VecDeque<Option<Answer>>,
-    first_place: u64,
+    first_position: u64,
     /// Total size of the responses that are ready but not yet being sent.
     due_bytes: usize,
     /// The segments being sent, in order.
@@ -132,7 +132,7 @@ impl Connection {
             stalled: false,
             long_request: None,
             answers: VecDeque::new(),
-            first_place: 0,
+            first_position: 0,
             due_bytes: 0,
             sending: None,
             sending_since: Mono(0),
@@ -291,7 +291,7 @@ impl Connection {
 
     /// Reserves the next response slot.
     pub fn reserve_answer(&mut self) -> AnswerKey {
-        let place = self.first_place + self.answers.len() as u64;
+        let place = self.first_position + self.answers.len() as u64;
         self.answers.push_back(None);
         AnswerKey { connection: self.client.connection, place }
     }
@@ -306,7 +306,7 @@ impl Connection {
     /// # Panics
     /// If the slot is already filled or was never reserved.
     pub fn answer(&mut self, key: AnswerKey, answer: Answer) -> bool {
-        let index = usize::try_from(key.place - self.first_place).expect("few answers wait");
+        let index = usize::try_from(key.place - self.first_position).expect("few answers wait");
         self.due_bytes += answer.bytes();
         let place = self.answers.get_mut(index).expect("an answer has a reserved place");
         assert!(place.replace(answer).is_none(), "a request is answered once");
@@ -317,7 +317,7 @@ impl Connection {
     pub fn handle_sent(&mut self, now: Mono) -> Vec<Sending> {
         let sent = self.take_sending();
         if sent.iter().any(|sending| sending.owner.is_some()) {
-            let is_slow = now >= self.sending_since + TAKEN_SLOWLY;
+            let is_slow = now >= self.sending_since + SLOW_READ_THRESHOLD;
             self.has_sent_records = !is_slow;
             if is_slow {
                 self.records_bytes_max = (self.records_bytes_max / 2).max(FIRST_RECORDS_BYTES);
@@ -339,7 +339,7 @@ impl Connection {
 
     /// Starts whatever is possible: a send if responses are ready and none is in flight, a receive if there is credit and frame budget, or
     /// the close if nothing is left to do.
-    pub fn poll<M>(&mut self, now: Mono, budget: &mut FrameRoom, effects: &mut Effects<M>) {
+    pub fn poll<M>(&mut self, now: Mono, budget: &mut FrameBudget, effects: &mut Effects<M>) {
         self.poll_send(now, effects);
         self.poll_room(budget);
         if self.phase == Phase::Closing {
@@ -374,7 +374,7 @@ impl Connection {
                 break;
             }
             let answer = self.answers.pop_front().flatten();
-            self.first_place += 1;
+            self.first_position += 1;
             bytes += response_bytes;
             self.due_bytes -= response_bytes;
             for Segment { bytes, owner, times } in answer.into_iter().flat_map(Answer::into_segments) {
@@ -385,14 +385,14 @@ impl Connection {
         if !segments.is_empty() {
             self.sending = Some(sending);
             self.sending_since = now;
-            let time_for_large = Duration::from_secs((bytes / TAKEN_A_SECOND) as u64);
+            let time_for_large = Duration::from_secs((bytes / READ_BYTES_PER_SECOND_MIN) as u64);
             self.sending_until = now + TAKEN_WITHIN.max(time_for_large);
             effects.push(Effect::Send { connection: self.client.connection, segments });
         }
     }
 
     /// Updates the frame budget, which is held as long as all or part of a large frame is buffered.
-    fn poll_room(&mut self, budget: &mut FrameRoom) {
+    fn poll_room(&mut self, budget: &mut FrameBudget) {
         if !self.has_requested_budget || self.receiving {
             return;
         }
@@ -411,7 +411,7 @@ impl Connection {
     }
 
     /// Receives into a buffer of the event loop, or directly into a large frame's buffer if there is budget for it.
-    fn poll_receive<M>(&mut self, now: Mono, budget: &mut FrameRoom, effects: &mut Effects<M>) {
+    fn poll_receive<M>(&mut self, now: Mono, budget: &mut FrameBudget, effects: &mut Effects<M>) {
         let rest = self.large_frame_bytes().filter(|&frame_bytes| frame_bytes > self.received.len());
         let into = match rest {
             None => None,
@@ -474,7 +474,7 @@ mod tests {
     }
 
     /// Polls, and gives the capacity of the buffer that it wants to receive into; none if it is not read.
-    fn poll(connection: &mut Connection, budget: &mut FrameRoom) -> Option<usize> {
+    fn poll(connection: &mut Connection, budget: &mut FrameBudget) -> Option<usize> {
         let mut effects: Effects<()> = Vec::new();
         connection.poll(Mono(0), budget, &mut effects);
         match effects.pop() {
@@ -484,8 +484,8 @@ mod tests {
     }
 
     #[test]
-    fn large_frames_that_stall_hold_no_more_than_there_is_room() {
-        let mut budget = FrameRoom::new(FRAME_BYTES_MAX_DEFAULT);
+    fn stalled_large_frames_stay_within_the_budget() {
+        let mut budget = FrameBudget::new(FRAME_BYTES_MAX_DEFAULT);
         let mut stalled: Vec<Connection> = (0..100).map(half_way).collect();
         let held: usize = stalled.iter_mut().filter_map(|connection| poll(connection, &mut budget)).sum();
         assert!(held >= PAYLOAD_BYTES as usize && held <= 64 << 20, "{held}");
@@ -494,8 +494,8 @@ mod tests {
     }
 
     #[test]
-    fn room_goes_back_when_a_frame_is_dealt_with_or_its_connection_closes() {
-        let mut budget = FrameRoom::new(FRAME_BYTES_MAX_DEFAULT);
+    fn budget_is_released_when_a_frame_is_handled_or_its_connection_closes() {
+        let mut budget = FrameBudget::new(FRAME_BYTES_MAX_DEFAULT);
         let mut first = half_way(0);
         assert!(poll(&mut first, &mut budget).is_some());
         let mut others: Vec<Connection> = (1..100).map(half_way).collect();
@@ -515,8 +515,8 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_made_room_for_before_hello() {
-        let mut budget = FrameRoom::new(FRAME_BYTES_MAX_DEFAULT);
+    fn no_budget_is_reserved_before_hello() {
+        let mut budget = FrameBudget::new(FRAME_BYTES_MAX_DEFAULT);
         let mut connection = connection(0);
         assert!(connection.frame_bytes_max() <= 16 * 1024);
         connection.keep(&frame::encode(0, false, 0, 1, &ProduceRequest::default(), PAYLOAD_BYTES));
@@ -526,8 +526,8 @@ mod tests {
     }
 
     #[test]
-    fn who_takes_records_is_given_more_of_them_and_who_is_slow_less() {
-        let mut budget = FrameRoom::new(FRAME_BYTES_MAX_DEFAULT);
+    fn fast_readers_get_more_records_and_slow_readers_fewer() {
+        let mut budget = FrameBudget::new(FRAME_BYTES_MAX_DEFAULT);
         let mut connection = connection(0);
         let mut given = Vec::new();
         let (at_once, slowly) = (Duration::from_millis(1), Duration::from_secs(10));
@@ -559,7 +559,7 @@ mod tests {
 
     #[test]
     fn response_counts_as_unread_after_a_while() {
-        let mut budget = FrameRoom::new(FRAME_BYTES_MAX_DEFAULT);
+        let mut budget = FrameBudget::new(FRAME_BYTES_MAX_DEFAULT);
         let mut connection = connection(0);
         let key = connection.reserve_answer();
         let bytes = Bytes::from_static(b"answer");
@@ -572,7 +572,7 @@ mod tests {
         assert!(!connection.is_untaken(Mono(0) + TAKEN_WITHIN));
 
         let key = connection.reserve_answer();
-        let bytes = Bytes::from(vec![0; 60 * TAKEN_A_SECOND]);
+        let bytes = Bytes::from(vec![0; 60 * READ_BYTES_PER_SECOND_MIN]);
         connection.answer(key, Answer::Made(Segment { bytes, owner: Some(ShardId(0)), times: None }));
         poll(&mut connection, &mut budget);
         assert!(!connection.is_untaken(Mono(0) + Duration::from_secs(59)), "a large one takes longer");

@@ -7,7 +7,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ringmain_access::connection_permits::{Full, Seat, Seats};
+use ringmain_access::connection_permits::{ConnectionPermits, Full, Seat};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::{ConnectionId, Listener};
 use ringmain_shard::time::Mono;
@@ -28,8 +28,8 @@ const REPEAT_EVERY: Duration = Duration::from_secs(60);
 
 /// One shard's connections with respect to the limits. The permits are shared by the whole node.
 #[derive(Debug, Default)]
-pub(crate) struct Seating {
-    seats: Arc<Seats>,
+pub(crate) struct ConnectionLimiter {
+    seats: Arc<ConnectionPermits>,
     /// This shard's own connection limit, regardless of the settings; 0 if unknown.
     room: u64,
     seated: BTreeMap<ConnectionId, Seat>,
@@ -39,8 +39,8 @@ pub(crate) struct Seating {
     opened: u64,
     closed: u64,
     refused: u64,
-    told_at: Option<Mono>,
-    untold: u64,
+    advertised_endpoint: Option<Mono>,
+    from_failover_error: u64,
 }
 
 /// The outcome of admitting a new connection.
@@ -52,7 +52,7 @@ pub(crate) enum Placed {
     Refused,
 }
 
-impl Seating {
+impl ConnectionLimiter {
     fn place(&mut self, now: Mono, from: &Requester, seat: Result<Seat, Full>) -> Placed {
         match seat {
             Ok(seat) => {
@@ -89,15 +89,15 @@ impl Seating {
     }
 
     /// Exempts a connection from the limits because it is the gateway's.
-    pub(crate) fn handle_vouched(&mut self, id: ConnectionId) {
+    pub(crate) fn handle_gateway_verified(&mut self, id: ConnectionId) {
         self.seated.remove(&id);
-        self.opened += u64::from(self.forget_unseated(id));
+        self.opened += u64::from(self.remove_over_limit(id));
     }
 
     /// Handles the close of a connection that was not refused immediately.
     pub(crate) fn handle_closed(&mut self, id: ConnectionId) {
         self.seated.remove(&id);
-        if self.forget_unseated(id) {
+        if self.remove_over_limit(id) {
             self.refused += 1;
         } else {
             self.closed += 1;
@@ -109,44 +109,47 @@ impl Seating {
         self.ends.first().map(|&(end, _)| end)
     }
 
-    fn forget_unseated(&mut self, id: ConnectionId) -> bool {
+    fn remove_over_limit(&mut self, id: ConnectionId) -> bool {
         let Some((_, end)) = self.unseated.remove(&id) else { return false };
         self.ends.remove(&(end, id));
         true
     }
 
     fn tell(&mut self, now: Mono, from: &Requester, full: Full) {
-        if self.told_at.is_some_and(|told_at| now.since(told_at) < REPEAT_EVERY) {
-            self.untold += 1;
+        if self
+            .advertised_endpoint
+            .is_some_and(|advertised_endpoint| now.since(advertised_endpoint) < REPEAT_EVERY)
+        {
+            self.from_failover_error += 1;
             return;
         }
-        self.told_at = Some(now);
-        let untold = core::mem::take(&mut self.untold);
+        self.advertised_endpoint = Some(now);
+        let from_failover_error = core::mem::take(&mut self.from_failover_error);
         let client = from.address().map_or_else(String::new, |address| address.to_string());
-        tracing::warn!(%client, untold, "a connection is refused: {full}");
+        tracing::warn!(%client, from_failover_error, "a connection is refused: {full}");
     }
 }
 
 impl ShardHost {
     /// Sets the permits shared by all shards, and this shard's own limit of `room` connections.
-    pub fn set_seats(&mut self, seats: Arc<Seats>, room: usize) {
-        self.access.login_desk.seating.seats = seats;
-        self.access.login_desk.seating.room = room as u64;
+    pub fn set_connection_permits(&mut self, seats: Arc<ConnectionPermits>, room: usize) {
+        self.access.login_manager.seating.seats = seats;
+        self.access.login_manager.seating.room = room as u64;
     }
 
     /// Acquires a permit for a new connection. On a full node, it evicts a client that has yet to log in, so that idle connections cannot
     /// lock users out.
     pub(super) fn seat(&mut self, now: Mono, from: &Requester, effects: &mut Effects<Mail>) -> Placed {
-        let mut seat = self.access.login_desk.seating.seats.take(from.address());
+        let mut seat = self.access.login_manager.seating.seats.take(from.address());
         if matches!(seat, Err(Full::Node(_))) && self.evict_oldest_unauthenticated(effects) {
-            seat = self.access.login_desk.seating.seats.take(from.address());
+            seat = self.access.login_manager.seating.seats.take(from.address());
         }
-        self.access.login_desk.seating.place(now, from, seat)
+        self.access.login_manager.seating.place(now, from, seat)
     }
 
     /// Closes the connections without a permit whose clients have sent nothing in time.
-    pub(super) fn cut_off_unseated(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        let seating = &mut self.access.login_desk.seating;
+    pub(super) fn disconnect_over_limit(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        let seating = &mut self.access.login_manager.seating;
         while seating.deadline().is_some_and(|end| end <= now)
             && let Some((_, id)) = seating.ends.pop_first()
         {
@@ -158,11 +161,11 @@ impl ShardHost {
     }
 
     /// Returns counters for the node's connections and their limit. Only the first shard reports them.
-    pub(super) fn seat_counters(&self) -> impl Iterator<Item = Counter> {
-        let seats = &self.access.login_desk.seating.seats;
-        let is_told = self.state.identity.shard == ShardId(0) && seats.limit() > 0;
+    pub(super) fn node_connection_counters(&self) -> impl Iterator<Item = Counter> {
+        let seats = &self.access.login_manager.seating.seats;
+        let is_reported = self.state.identity.shard == ShardId(0) && seats.limit() > 0;
         let counters = [("node_connections", seats.taken()), ("node_connections_limit", seats.limit())];
-        let counters = counters.into_iter().filter(move |_| is_told);
+        let counters = counters.into_iter().filter(move |_| is_reported);
         counters.map(|(name, value)| Counter { name: name.to_owned(), value })
     }
 }
@@ -170,7 +173,7 @@ impl ShardHost {
 impl AccessControl {
     /// Returns counters for this shard's opened, closed and refused connections.
     pub(super) fn connection_counters(&self) -> impl Iterator<Item = Counter> {
-        let Seating { opened, closed, refused, .. } = self.login_desk.seating;
+        let ConnectionLimiter { opened, closed, refused, .. } = self.login_manager.seating;
         let counters = [
             ("connections_opened_total", opened),
             ("connections_closed_total", closed),
@@ -180,8 +183,8 @@ impl AccessControl {
     }
 
     /// Returns the counter for this shard's connection limit.
-    pub(super) fn room_counter(&self) -> Option<Counter> {
-        let value = self.login_desk.seating.room;
+    pub(super) fn shard_limit_counter(&self) -> Option<Counter> {
+        let value = self.login_manager.seating.room;
         (value > 0).then(|| Counter { name: "connections_limit".to_owned(), value })
     }
 }
@@ -211,9 +214,9 @@ mod tests {
 
     fn node_with(demand: Demand, of_node: u32, of_address: u32) -> TestNode {
         let (of_node, of_address) = (NonZeroU32::new(of_node), NonZeroU32::new(of_address));
-        let seats = Arc::new(Seats::new(ConnectionLimits { of_node, of_address }, 100, 1));
+        let seats = Arc::new(ConnectionPermits::new(ConnectionLimits { of_node, of_address }, 100, 1));
         TestNode::new(2, |mut host| {
-            host.set_seats(Arc::clone(&seats), 50);
+            host.set_connection_permits(Arc::clone(&seats), 50);
             host.with_logins(Logins::new(demand, &[7; 32]).with_voucher(ImpersonationAuth::new(SECRET)))
         })
     }
@@ -269,8 +272,15 @@ mod tests {
         assert!(words.contains("listen.connections_max allows (2)"), "{words}");
         let kafka = connect(&mut node, 1, Listener::Kafka, "10.0.0.4");
         assert!(node.is_closed(kafka));
-        assert_eq!(node.shard(1).access.login_desk.seating.untold, 1, "the log has told of the first alone");
-        assert_eq!(node.shard(0).seat_counters().map(|counter| counter.value).collect::<Vec<_>>(), [2, 2]);
+        assert_eq!(
+            node.shard(1).access.login_manager.seating.from_failover_error,
+            1,
+            "the log has told of the first alone"
+        );
+        assert_eq!(
+            node.shard(0).node_connection_counters().map(|counter| counter.value).collect::<Vec<_>>(),
+            [2, 2]
+        );
         node.send(first, &[]);
         greet(&mut node, 1, "10.0.0.4", "").unwrap();
         assert_eq!([counts(&node, 0), counts(&node, 1)], [[1, 1, 0], [2, 0, 2]]);
@@ -287,18 +297,19 @@ mod tests {
         assert_eq!([oldest, older, new].map(|id| node.is_closed(id)), [true, false, false]);
         let newer = connect(&mut node, 0, Listener::Kafka, "10.0.0.5");
         assert_eq!([older, new, newer].map(|id| node.is_closed(id)), [true, false, false]);
-        assert_eq!(node.shard(0).access.login_desk.seating.seats.taken(), 2);
+        assert_eq!(node.shard(0).access.login_manager.seating.seats.taken(), 2);
     }
 
     #[test]
-    fn every_shard_tells_its_own_limit() {
+    fn every_shard_reports_its_own_limit() {
         let node = node(2, 0);
-        let told = [0, 1].map(|shard| node.shard(shard).access.room_counter().map(|counter| counter.value));
+        let told =
+            [0, 1].map(|shard| node.shard(shard).access.shard_limit_counter().map(|counter| counter.value));
         assert_eq!(told, [Some(50); 2]);
     }
 
     #[test]
-    fn an_address_at_its_limit_keeps_no_other_out() {
+    fn address_at_its_limit_does_not_block_others() {
         let mut node = node(0, 1);
         greet(&mut node, 0, "10.0.0.2", "").unwrap();
         let (_, words) = greet(&mut node, 1, "10.0.0.2", "").unwrap_err();
@@ -310,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn the_gateway_takes_no_seat_and_is_served_when_there_is_none() {
+    fn gateway_needs_no_permit_and_is_served_on_a_full_node() {
         let mut node = node(1, 1);
         let vouch = VouchRequest { secret: Hidden(SECRET.to_vec()), caller: None };
         let early = greet(&mut node, 0, HERE, GATEWAY_NAME).unwrap();

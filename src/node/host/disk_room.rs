@@ -8,9 +8,9 @@ use ringmain_wire::native::messages::Counter;
 
 /// Total and free disk space in bytes, shared by all shards of a node.
 #[derive(Clone, Debug, Default)]
-pub struct DiskRoom(Arc<[AtomicU64; 2]>);
+pub struct DiskSpaceGauge(Arc<[AtomicU64; 2]>);
 
-impl DiskRoom {
+impl DiskSpaceGauge {
     /// Updates the total and free space.
     pub fn tell(&self, total_bytes: u64, free_bytes: u64) {
         let [total, free] = &*self.0;
@@ -21,9 +21,9 @@ impl DiskRoom {
     /// Returns both values as counters, on the first shard only so that a sum over all shards is correct. Empty before the first sample.
     pub(crate) fn counters(&self, shard: ShardId) -> impl Iterator<Item = Counter> {
         let [total, free] = self.0.each_ref().map(|bytes| bytes.load(Ordering::Relaxed));
-        let is_told = shard == ShardId(0) && total > 0;
+        let is_reported = shard == ShardId(0) && total > 0;
         let counters =
-            [("disk_bytes", total), ("disk_free_bytes", free)].into_iter().filter(move |_| is_told);
+            [("disk_bytes", total), ("disk_free_bytes", free)].into_iter().filter(move |_| is_reported);
         counters.map(|(name, value)| Counter { name: name.to_owned(), value })
     }
 

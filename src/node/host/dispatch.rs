@@ -37,10 +37,10 @@ impl ShardHost {
             && let placed @ (Placed::Seated | Placed::Unseated) = self.seat(now, &client, effects)
         {
             let frame_bytes_max = protocol.frame_bytes_max(self.state.identity.frame_bytes_max);
-            let is_unauthenticated = self.access.login_desk.meet(now, &mut client);
+            let is_unauthenticated = self.access.login_manager.meet(now, &mut client);
             let mut connection = Connection::new(client, protocol, frame_bytes_max);
             if is_unauthenticated || placed == Placed::Unseated {
-                connection.demand_login();
+                connection.require_login();
             }
             self.clients.connections.insert(id, connection);
             self.mute(now, id, wait);

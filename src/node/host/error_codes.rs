@@ -15,7 +15,7 @@ pub(crate) const fn code_of(reason: Reason) -> ErrorCode {
             ErrorCode::InvalidRequest
         }
         Reason::InvalidTopicName => ErrorCode::InvalidTopicName,
-        Reason::InvalidConfig | Reason::NeverEnoughCopies => ErrorCode::InvalidConfig,
+        Reason::InvalidConfig | Reason::MinIsrUnsatisfiable => ErrorCode::InvalidConfig,
         Reason::InvalidPartitions => ErrorCode::InvalidPartitions,
         Reason::TopicExists => ErrorCode::TopicExists,
         Reason::UnknownTopicOrPartition => ErrorCode::UnknownTopicOrPartition,

@@ -12,7 +12,7 @@ use ringmain_wire::plural::{agreeing, counted};
 /// Minimum interval between two log lines about one file.
 const REPEAT_EVERY: Duration = Duration::from_secs(60);
 /// Advice on freeing disk space.
-pub(crate) const HOW_TO_MAKE_ROOM: &str = "delete snapshots and copies that share blocks with the data directory, then topics \
+pub(crate) const HOW_TO_FREE_SPACE: &str = "delete snapshots and copies that share blocks with the data directory, then topics \
                                            (`ringmain topic delete`)";
 /// Maximum number of files tracked. A further file is tracked only once another has had no fault for [`REPEAT_EVERY`].
 const PLACES_MAX: usize = 1024;
@@ -23,7 +23,7 @@ const PLACES_MAX: usize = 1024;
 pub(crate) struct Faults {
     places: BTreeMap<String, Place>,
     /// Faults since the last log line in files that could not be tracked.
-    untold: u64,
+    from_failover_error: u64,
     met: u64,
     /// A full disk was logged, and its recovery was not yet.
     is_full: bool,
@@ -34,7 +34,7 @@ pub(crate) struct Faults {
 /// A file with a fault.
 #[derive(Debug)]
 struct Place {
-    told_at: Mono,
+    advertised_endpoint: Mono,
     /// Faults since then that were not logged.
     again: u64,
 }
@@ -48,7 +48,7 @@ pub(crate) struct FaultReport {
     /// Faults in the same file since it was last logged.
     again: u64,
     /// Faults in other files that were never logged.
-    untold: u64,
+    from_failover_error: u64,
 }
 
 impl Faults {
@@ -63,7 +63,7 @@ impl Faults {
             return;
         }
         if is_full {
-            tracing::error!(%shard, "{words}; reads and deletions go on: {HOW_TO_MAKE_ROOM}");
+            tracing::error!(%shard, "{words}; reads and deletions go on: {HOW_TO_FREE_SPACE}");
         } else {
             tracing::info!(%shard, "the disk has room again: records are accepted");
         }
@@ -89,7 +89,7 @@ impl Faults {
     pub(crate) fn handle(&mut self, now: Mono, fault: StorageFault) -> Option<FaultReport> {
         let StorageFault { partition, path, problem } = fault;
         self.met += 1;
-        let is_due = |place: &Place| now.since(place.told_at) >= REPEAT_EVERY;
+        let is_due = |place: &Place| now.since(place.advertised_endpoint) >= REPEAT_EVERY;
         let again = match self.places.get_mut(&path) {
             Some(place) if !is_due(place) => {
                 place.again += 1;
@@ -101,31 +101,31 @@ impl Faults {
                     self.places.retain(|_, place| !is_due(place) || place.again > 0);
                 }
                 if self.places.len() >= PLACES_MAX {
-                    self.untold += 1;
+                    self.from_failover_error += 1;
                     return None;
                 }
                 0
             }
         };
-        self.places.insert(path.clone(), Place { told_at: now, again: 0 });
-        let untold = core::mem::take(&mut self.untold);
-        Some(FaultReport { partition, path, problem, again, untold })
+        self.places.insert(path.clone(), Place { advertised_endpoint: now, again: 0 });
+        let from_failover_error = core::mem::take(&mut self.from_failover_error);
+        Some(FaultReport { partition, path, problem, again, from_failover_error })
     }
 }
 
 /// Logs that the node is stopping without enough disk space to finish a log.
-pub(crate) fn tell_of_unfinished_log(shard: ShardId) {
+pub(crate) fn warn_unfinished_log(shard: ShardId) {
     tracing::warn!(
         %shard,
         "the disk has no room to finish the log: what was acknowledged is safe, and the next start finds its end; \
-         {HOW_TO_MAKE_ROOM}"
+         {HOW_TO_FREE_SPACE}"
     );
 }
 
 impl FaultReport {
     /// Logs the report, with the name of the topic.
     pub(crate) fn tell(&self, catalog: &Catalog) {
-        let Self { partition, path, problem, again, untold } = self;
+        let Self { partition, path, problem, again, from_failover_error } = self;
         let partition = catalog.name_of(*partition);
         if *again > 0 {
             let more = counted(*again, "more time");
@@ -133,12 +133,12 @@ impl FaultReport {
         } else {
             tracing::error!(%partition, path, "{problem}");
         }
-        if *untold > 0 {
+        if *from_failover_error > 0 {
             tracing::error!(
-                untold,
+                from_failover_error,
                 "too many files have faults to name them all: {} {} not logged",
-                counted(*untold, "fault"),
-                agreeing(*untold, "was", "were")
+                counted(*from_failover_error, "fault"),
+                agreeing(*from_failover_error, "was", "were")
             );
         }
     }
@@ -156,7 +156,7 @@ mod tests {
     }
 
     fn told(telling: Option<FaultReport>) -> Option<(u64, u64)> {
-        telling.map(|telling| (telling.again, telling.untold))
+        telling.map(|telling| (telling.again, telling.from_failover_error))
     }
 
     #[test]

@@ -38,7 +38,7 @@ pub struct FormerLogs {
 
 /// The progress of the removal.
 #[derive(Debug)]
-pub(crate) struct FormerLogRemoval {
+pub(crate) struct OldLogRemoval {
     logs: FormerLogs,
     /// The number of shards that may still depend on the files.
     shards: u16,
@@ -57,7 +57,7 @@ enum Step {
     Done,
 }
 
-impl FormerLogRemoval {
+impl OldLogRemoval {
     pub(crate) fn new(logs: FormerLogs, shards: u16) -> Self {
         Self { logs, shards, step: Step::Waiting, retry_at: None }
     }
@@ -135,20 +135,23 @@ impl FormerLogRemoval {
 impl ShardHost {
     /// Notifies shard 0, once, that this shard no longer depends on the logs of previous runs and has a log for this run, which the
     /// checkpoint will then require to exist.
-    pub(crate) fn poll_former_logs(&mut self, effects: &mut Effects<Mail>) {
-        if self.told_former_logs || self.state.store.rests_on_former_logs() || !self.state.store.is_ready() {
+    pub(crate) fn poll_old_logs(&mut self, effects: &mut Effects<Mail>) {
+        if self.has_reported_old_logs
+            || self.state.store.needs_previous_logs()
+            || !self.state.store.is_ready()
+        {
             return;
         }
-        self.told_former_logs = true;
+        self.has_reported_old_logs = true;
         if self.state.identity.shard == ShardId(0) {
-            self.handle_shard_settled(effects);
+            self.handle_old_logs_released(effects);
         } else {
             effects.push(Effect::Mail { to: ShardId(0), mail: Mail::FormerLogsSettled });
         }
     }
 
     /// Retries a step that lacked a file descriptor or disk space, if it is due.
-    pub(crate) fn retry_former_logs(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+    pub(crate) fn retry_old_log_removal(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         if let Some(removal) = &mut self.former_logs
             && self.life == Life::Serving
         {
@@ -157,12 +160,12 @@ impl ShardHost {
     }
 
     /// On shard 0: handles the notice that a shard no longer depends on the logs of previous runs.
-    pub(crate) fn handle_shard_settled(&mut self, effects: &mut Effects<Mail>) {
+    pub(crate) fn handle_old_logs_released(&mut self, effects: &mut Effects<Mail>) {
         self.former_logs.as_mut().expect("only shard 0 is told").handle_shard(effects);
     }
 
     /// Handles the result of a file operation if it belongs to this module. Returns whether it did.
-    pub(crate) fn handle_former_logs_step(
+    pub(crate) fn handle_old_log_removal_step(
         &mut self,
         now: Mono,
         token: FileToken,
@@ -201,7 +204,7 @@ mod tests {
             checkpoint_slots: [0, 4096].map(|slot| (slot, Bytes::from_static(&[0; 4096]))).into(),
             paths: ["logs/1".to_owned(), "logs/2".to_owned()].into(),
         };
-        let mut removal = FormerLogRemoval::new(logs, 1);
+        let mut removal = OldLogRemoval::new(logs, 1);
         let mut effects: Effects<()> = Vec::new();
         removal.handle_shard(&mut effects);
         let (mut steps, mut written) = (0, Vec::new());

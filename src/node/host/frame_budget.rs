@@ -13,12 +13,12 @@ use ringmain_shard::store::MemoryOwner;
 use ringmain_shard::time::Mono;
 use ringmain_wire::native::frame::FRAME_BYTES_MAX_DEFAULT;
 
-/// Budget for frames of up to [`MIDDLING_FRAME_BYTES`].
-const MIDDLING_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Budget for frames of up to [`MEDIUM_FRAME_BYTES`].
+const MEDIUM_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Budget for larger frames of up to [`NATIVE_FRAME_BYTES`]. The budget for frames beyond that is one frame of the maximum size.
 const LARGE_BYTES_MAX: usize = 48 * 1024 * 1024;
 /// Kafka's default maximum batch size is slightly over 1 MiB.
-const MIDDLING_FRAME_BYTES: usize = 1024 * 1024 + 64 * 1024;
+const MEDIUM_FRAME_BYTES: usize = 1024 * 1024 + 64 * 1024;
 /// The largest frame that a native client sends.
 const NATIVE_FRAME_BYTES: usize = FRAME_BYTES_MAX_DEFAULT as usize;
 /// Time allowed for a frame in addition to one second per [`THROTTLE_BYTES`].
@@ -32,7 +32,7 @@ const _: () = assert!(NATIVE_FRAME_BYTES <= LARGE_BYTES_MAX);
 
 /// The frame budget of one shard.
 #[derive(Debug)]
-pub struct FrameRoom {
+pub struct FrameBudget {
     middling: Class,
     large: Class,
     largest: Class,
@@ -55,16 +55,16 @@ struct Holder {
     /// The current size of its buffer.
     buffer_bytes: usize,
     /// When the frame must be complete if others are waiting.
-    whole_by: Mono,
+    complete_by: Mono,
     /// When more data must arrive if others are waiting; `None` once the frame is complete or its connection is being closed.
     due: Option<Mono>,
 }
 
-impl FrameRoom {
+impl FrameBudget {
     /// Creates an unused budget for frames of up to `frame_bytes_max`.
     pub fn new(frame_bytes_max: u32) -> Self {
         Self {
-            middling: Class::of(MIDDLING_BYTES_MAX),
+            middling: Class::of(MEDIUM_BYTES_MAX),
             large: Class::of(LARGE_BYTES_MAX),
             largest: Class::of(frame_bytes_max as usize),
         }
@@ -81,7 +81,7 @@ impl FrameRoom {
         let holders = &mut self.class_mut(frame_bytes).holders;
         holders.entry(connection).and_modify(|holder| {
             holder.buffer_bytes = buffer_bytes;
-            holder.due = holder.due.map(|_| holder.whole_by.min(now + SILENT_AT_MOST));
+            holder.due = holder.due.map(|_| holder.complete_by.min(now + SILENT_AT_MOST));
         });
     }
 
@@ -133,7 +133,7 @@ impl FrameRoom {
     }
 
     fn class_mut(&mut self, frame_bytes: usize) -> &mut Class {
-        if frame_bytes <= MIDDLING_FRAME_BYTES {
+        if frame_bytes <= MEDIUM_FRAME_BYTES {
             &mut self.middling
         } else if frame_bytes <= NATIVE_FRAME_BYTES {
             &mut self.large
@@ -155,7 +155,7 @@ impl FrameRoom {
 /// little. The size doubles until it equals the frame's, so the buffer never receives part of the next frame.
 pub(super) fn buffer_bytes(frame_bytes: usize, received: usize) -> usize {
     let mut bytes = frame_bytes;
-    while bytes / 2 > received.max(MIDDLING_FRAME_BYTES) {
+    while bytes / 2 > received.max(MEDIUM_FRAME_BYTES) {
         bytes /= 2;
     }
     bytes
@@ -183,9 +183,9 @@ impl Class {
     fn admit(&mut self, connection: ConnectionId, bytes: usize, now: Mono) {
         self.bytes += bytes;
         let pace = Duration::from_secs(bytes.div_ceil(THROTTLE_BYTES) as u64);
-        let whole_by = now + GRACE + pace;
-        let due = Some(whole_by.min(now + SILENT_AT_MOST));
-        self.holders.insert(connection, Holder { bytes, buffer_bytes: 0, whole_by, due });
+        let complete_by = now + GRACE + pace;
+        let due = Some(complete_by.min(now + SILENT_AT_MOST));
+        self.holders.insert(connection, Holder { bytes, buffer_bytes: 0, complete_by, due });
     }
 
     fn poll_admitted(&mut self, now: Mono) -> Option<ConnectionId> {
@@ -245,14 +245,14 @@ mod tests {
     }
 
     /// Room that six large frames have taken.
-    fn full(now: Mono) -> FrameRoom {
-        let mut room = FrameRoom::new(FRAME_BYTES_MAX);
+    fn full(now: Mono) -> FrameBudget {
+        let mut room = FrameBudget::new(FRAME_BYTES_MAX);
         assert!((0..6).all(|slot| room.ask(id(slot), LARGE, now)));
         room
     }
 
     #[test]
-    fn frames_never_hold_more_than_there_is_room_and_wait_in_order() {
+    fn frames_stay_within_the_budget_and_wait_in_order() {
         let mut room = full(Mono(0));
         assert!(room.ask(id(0), LARGE, Mono(0)), "it has its room already");
         for slot in 6..100 {
@@ -271,15 +271,15 @@ mod tests {
     }
 
     #[test]
-    fn large_frames_do_not_keep_usual_ones_out() {
+    fn large_frames_do_not_block_normal_ones() {
         let mut room = full(Mono(0));
         assert!(!room.ask(id(6), LARGE, Mono(0)));
         assert!(room.ask(id(7), 64 * 1024, Mono(0)));
-        assert!(room.ask(id(8), MIDDLING_FRAME_BYTES, Mono(0)));
+        assert!(room.ask(id(8), MEDIUM_FRAME_BYTES, Mono(0)));
     }
 
     #[test]
-    fn a_frame_that_stops_is_cut_off_only_when_others_wait() {
+    fn stalled_frame_is_disconnected_only_when_others_wait() {
         let mut room = full(Mono(0));
         let late = Mono(0) + GRACE + Duration::from_secs(8);
         assert_eq!((room.deadline(), room.poll_overdue(late)), (None, None));
@@ -295,8 +295,8 @@ mod tests {
     }
 
     #[test]
-    fn a_largest_frame_that_stops_is_not_waited_for_until_all_of_it_would_be_there() {
-        let (mut room, start) = (FrameRoom::new(100 << 20), Mono(0));
+    fn stalled_maximum_size_frame_times_out_before_its_full_transfer_time() {
+        let (mut room, start) = (FrameBudget::new(100 << 20), Mono(0));
         assert!(room.ask(id(0), 100 << 20, start));
         assert!(!room.ask(id(1), 20 << 20, start));
         let mut hear = |seconds| {
@@ -304,15 +304,15 @@ mod tests {
             room.deadline()
         };
         assert_eq!(hear(8), Some(start + Duration::from_secs(18)));
-        let whole_by = start + GRACE + Duration::from_secs(100);
-        assert_eq!(hear(95), Some(whole_by), "it may come slowly, and not for ever");
-        assert_eq!(room.poll_overdue(whole_by), Some(id(0)));
-        room.hold(id(0), 100 << 20, 2 << 20, whole_by);
-        assert_eq!(room.poll_overdue(whole_by + SILENT_AT_MOST), None, "it is being cut");
+        let complete_by = start + GRACE + Duration::from_secs(100);
+        assert_eq!(hear(95), Some(complete_by), "it may come slowly, and not for ever");
+        assert_eq!(room.poll_overdue(complete_by), Some(id(0)));
+        room.hold(id(0), 100 << 20, 2 << 20, complete_by);
+        assert_eq!(room.poll_overdue(complete_by + SILENT_AT_MOST), None, "it is being cut");
     }
 
     /// Polls, and gives the capacity of the buffer that it is to receive into; none if it is not read.
-    fn poll(client: &mut Connection, room: &mut FrameRoom) -> Option<usize> {
+    fn poll(client: &mut Connection, room: &mut FrameBudget) -> Option<usize> {
         let mut effects: Effects<()> = Vec::new();
         client.poll(Mono(0), room, &mut effects);
         match effects.pop() {
@@ -325,7 +325,7 @@ mod tests {
     fn the_largest_requests_take_turns_and_hold_little_before_they_arrive() {
         let (protocol, size) = (Protocol::Kafka, (100_i32 << 20).to_be_bytes());
         let frame_bytes_max = protocol.frame_bytes_max(FRAME_BYTES_MAX);
-        let mut room = FrameRoom::new(frame_bytes_max);
+        let mut room = FrameBudget::new(frame_bytes_max);
         let mut clients = [0, 1, 2].map(|slot| {
             let mut client = Connection::new(client(slot), protocol, frame_bytes_max);
             client.keep(&size);
@@ -352,9 +352,9 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_whose_beginning_came_with_the_one_before_has_its_own_time() {
+    fn frame_that_starts_in_the_previous_read_gets_its_own_deadline() {
         let (size, frame_bytes) = ((20_i32 << 10).to_be_bytes(), (20 << 10) + 4);
-        let mut room = FrameRoom::new(FRAME_BYTES_MAX);
+        let mut room = FrameBudget::new(FRAME_BYTES_MAX);
         let mut client = Connection::new(client(0), Protocol::Kafka, FRAME_BYTES_MAX);
         client.keep(&size);
         assert!(poll(&mut client, &mut room).is_some());
@@ -367,7 +367,7 @@ mod tests {
         let later = Mono(0) + Duration::from_secs(60);
         client.poll::<()>(later, &mut room, &mut Vec::new());
         assert!(room.is_held_by(id(0)));
-        let waiting = (1..100).find(|&slot| !room.ask(id(slot), MIDDLING_FRAME_BYTES, later));
+        let waiting = (1..100).find(|&slot| !room.ask(id(slot), MEDIUM_FRAME_BYTES, later));
         assert!(waiting.is_some());
         assert_eq!(room.poll_overdue(later), None, "it has just begun");
     }
@@ -386,8 +386,8 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_frame_always_fits_an_empty_room() {
-        let mut room = FrameRoom::new(u32::MAX);
+    fn largest_frame_always_fits_an_unused_budget() {
+        let mut room = FrameBudget::new(u32::MAX);
         assert!(room.ask(id(0), u32::MAX as usize, Mono(0)));
     }
 }

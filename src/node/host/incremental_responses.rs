@@ -24,7 +24,7 @@ pub(crate) trait IncrementalResponse: Debug {
 }
 
 /// Steps that one response gets at a time, so that a short one does not wait for all earlier long ones to complete.
-const SHARE_STEPS: usize = 250;
+const SLICE_STEPS: usize = 250;
 
 /// The incomplete responses of one shard, served round-robin.
 #[derive(Debug, Default)]
@@ -80,7 +80,7 @@ impl ShardHost {
     }
 
     fn go_on_with(&self, answer: &mut dyn IncrementalResponse, left: &mut Allowance) -> Option<Vec<Segment>> {
-        let mut share = left.share(SHARE_STEPS);
+        let mut share = left.share(SLICE_STEPS);
         let made = if share.is_left() { answer.go_on(self, &mut share) } else { None };
         left.put_back(share);
         made

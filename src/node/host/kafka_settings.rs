@@ -3,7 +3,7 @@
 use ringmain_shard::event::Listener;
 
 use super::ShardHost;
-use super::disk_room::DiskRoom;
+use super::disk_room::DiskSpaceGauge;
 
 /// Settings of the Kafka listener.
 #[derive(Clone, Debug)]
@@ -24,7 +24,7 @@ pub struct KafkaSettings {
     /// The address that the listener is bound to, if it is bound to a single one.
     pub bound_host: Option<String>,
     /// The total and free space of the data disk.
-    pub disk: DiskRoom,
+    pub disk: DiskSpaceGauge,
     /// The TLS listener, if enabled: its port, advertised host and advertised port.
     pub tls: Option<Box<Self>>,
 }
@@ -39,7 +39,7 @@ impl Default for KafkaSettings {
             auto_create_topics: true,
             partitions: 1,
             bound_host: None,
-            disk: DiskRoom::default(),
+            disk: DiskSpaceGauge::default(),
             tls: None,
         }
     }
@@ -53,7 +53,7 @@ impl KafkaSettings {
 
     /// Returns the advertised host and port of a listener. The host is `None` if clients should keep the one they connected to. The port is
     /// 0 if the listener is disabled.
-    pub(crate) fn told_at(&self, listener: Listener) -> (Option<&str>, u16) {
+    pub(crate) fn advertised_endpoint(&self, listener: Listener) -> (Option<&str>, u16) {
         let found = if listener == Listener::KafkaTls { self.tls.as_deref() } else { Some(self) };
         let Some(Self { port, advertised_host, advertised_port, .. }) = found else { return (None, 0) };
         (advertised_host.as_deref(), if *port == 0 { 0 } else { advertised_port.unwrap_or(*port) })

@@ -10,7 +10,7 @@ use super::mail::RequestNumber;
 pub const LENT_BYTES_MAX_DEFAULT: usize = 128 * 1024 * 1024;
 /// Below half of the limit, a fetch gets as much as its connection allows. Above that, it gets the limit divided by this (64 KiB by
 /// default), so that clients that never read their responses cannot starve other readers.
-const LITTLE_OF_BOUND: usize = 2048;
+const REDUCED_ALLOWANCE_DIVISOR: usize = 2048;
 
 /// How much a sub-fetch may return.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,7 +94,7 @@ impl Lending {
         if self.lent_bytes < self.lent_bytes_max / 2 {
             Allowance::Bytes(usize::MAX)
         } else if self.lent_bytes < self.lent_bytes_max {
-            Allowance::Bytes(self.lent_bytes_max / LITTLE_OF_BOUND)
+            Allowance::Bytes(self.lent_bytes_max / REDUCED_ALLOWANCE_DIVISOR)
         } else {
             Allowance::Wait
         }

@@ -12,7 +12,7 @@ use super::faults;
 use super::mail::Mail;
 
 /// How long other nodes may take to assume this shard's leaderships. They usually need a few milliseconds.
-const LED_ELSEWHERE_WITHIN: Duration = Duration::from_secs(2);
+const LEADERSHIP_HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long clients may take to read their last responses.
 const DRAIN_AT_MOST: Duration = Duration::from_secs(4);
 
@@ -57,7 +57,7 @@ impl ShardHost {
         match &mut self.state.cluster {
             Some(cluster) => {
                 cluster.replicas.leave(now, &mut self.state.store);
-                self.life = Life::HandingOver(now + LED_ELSEWHERE_WITHIN);
+                self.life = Life::HandingOver(now + LEADERSHIP_HANDOVER_TIMEOUT);
             }
             None => self.drain(now, effects),
         }
@@ -78,13 +78,13 @@ impl ShardHost {
             connection.close();
             self.clients.touched.push(id);
         }
-        for request in self.requests.fetches_here() {
-            self.call_off_fetch_here(request, effects);
+        for request in self.requests.local_fetches() {
+            self.cancel_local_fetch_wait(request, effects);
         }
     }
 
     /// Advances to the next shutdown stage if the current one is complete.
-    pub(crate) fn poll_life(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+    pub(crate) fn poll_lifecycle(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         if self.life.is_serving() {
             return;
         }
@@ -101,7 +101,7 @@ impl ShardHost {
                 replicated.into_iter().for_each(|id| self.state.store.step_down(id));
             }
             // First return the memory borrowed from other shards.
-            self.poll_fetch_post(effects);
+            self.poll_fetch_outbox(effects);
             let is_idle = self.peers.is_idle() && self.transactions.is_idle();
             if self.clients.connections.is_empty() && self.requests.are_for_other_nodes() && is_idle {
                 self.life = Life::Drained;
@@ -128,7 +128,7 @@ impl ShardHost {
         if self.life == Life::Closing && self.state.store.is_drained() && !is_tidying {
             self.life = Life::Stopped;
             if self.state.store.leaves_log_unfinished() {
-                faults::tell_of_unfinished_log(self.state.identity.shard);
+                faults::warn_unfinished_log(self.state.identity.shard);
             }
             if let Some(links) = &mut self.state.links {
                 links.close(effects);

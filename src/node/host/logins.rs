@@ -9,7 +9,7 @@ use ringmain_access::login::{Demand, Login, Logins, PasswordCheck, Step, Way};
 use ringmain_access::scram::Refusal;
 use ringmain_access::session::Session;
 use ringmain_access::throttle::REJECTION_DELAY;
-use ringmain_shard::computation::{Computation, ComputationToken, Outcome, Uncomputed};
+use ringmain_shard::computation::{Computation, ComputationError, ComputationToken, Outcome};
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Mono;
@@ -18,7 +18,7 @@ use ringmain_wire::native::vouching::Hidden;
 
 use super::ShardHost;
 use super::connection::{AnswerKey, Connection, Phase, Protocol};
-use super::connection_limiter::Seating;
+use super::connection_limiter::ConnectionLimiter;
 use super::mail::Mail;
 use super::reply::{Form, Reply};
 use super::requester::Requester;
@@ -26,7 +26,7 @@ use crate::host::components::{AccessControl, Clients};
 use crate::host::views::{Authorizer, RequestContext};
 
 /// The time within which a client must log in, if it has to.
-const LOGGED_IN_WITHIN: Duration = Duration::from_secs(10);
+const CLIENT_LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a rejected client's connection stays open so that it can read the rejection.
 const HEARD_WITHIN: Duration = Duration::from_millis(100);
 /// Maximum number of connections waiting to log in. Beyond it, the oldest is closed.
@@ -34,10 +34,10 @@ const UNAUTHENTICATED_MAX: usize = 4_096;
 
 /// The authentication state of one shard.
 #[derive(Debug, Default)]
-pub(crate) struct LoginDesk {
+pub(crate) struct LoginManager {
     pub(crate) logins: Logins,
     /// Enforces the connection limits.
-    pub(crate) seating: Seating,
+    pub(crate) seating: ConnectionLimiter,
     /// Connections that have to log in, with their deadlines.
     expected: VecDeque<(Mono, ConnectionId)>,
     /// Connections whose clients were rejected, with the times at which they are closed.
@@ -70,7 +70,7 @@ enum Origin {
     Gateway(Login),
 }
 
-impl LoginDesk {
+impl LoginManager {
     /// Identifies a new client by its certificate and returns whether it has to log in. If certificates are requested, a client without one
     /// may log in instead.
     pub(crate) fn meet(&mut self, now: Mono, client: &mut Requester) -> bool {
@@ -83,7 +83,7 @@ impl LoginDesk {
         let is_needed = *demand == Demand::Required || client.is_encrypted() && certificates.is_some();
         let is_unauthenticated = is_needed && client.user.is_none();
         if is_unauthenticated {
-            self.expected.push_back((now + LOGGED_IN_WITHIN, client.connection));
+            self.expected.push_back((now + CLIENT_LOGIN_TIMEOUT, client.connection));
         }
         is_unauthenticated
     }
@@ -180,14 +180,14 @@ impl ShardHost {
     /// Sets how clients authenticate.
     #[must_use]
     pub fn with_logins(mut self, logins: Logins) -> Self {
-        self.access.login_desk.logins = logins;
+        self.access.login_manager.logins = logins;
         self.begin_auth();
         self
     }
 
     /// Returns counters for the clients that have yet to log in, and their limit. Empty if authentication is off.
     pub(crate) fn login_counters(&self) -> impl Iterator<Item = Counter> {
-        let has_logins = self.access.login_desk.logins.demand != Demand::Off;
+        let has_logins = self.access.login_manager.logins.demand != Demand::Off;
         let is_unauthenticated = |connection: &&Connection| connection.phase() == Phase::LoggingIn;
         let unauthenticated = self.clients.connections.values().filter(is_unauthenticated).count() as u64;
         let counters = [
@@ -200,22 +200,24 @@ impl ShardHost {
 
     /// Closes the connections of clients that did not log in in time or were rejected.
     pub(crate) fn disconnect_unauthenticated(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        self.cut_off_unseated(now, effects);
-        self.access.login_desk.log_repeats(now);
+        self.disconnect_over_limit(now, effects);
+        self.access.login_manager.log_repeats(now);
         // A node that is stopping does not wait for delays.
-        while let Some(delayed) = self.access.login_desk.delayed.first_entry()
+        while let Some(delayed) = self.access.login_manager.delayed.first_entry()
             && (delayed.key().0 <= now || !self.life.is_serving())
         {
             let gate = delayed.remove();
             self.answer(gate, Vec::new());
             self.context().dismiss(now, gate.connection);
         }
-        while let Some((_, id)) = self.access.login_desk.dismissed.pop_front_if(|(due, _)| *due <= now) {
+        while let Some((_, id)) = self.access.login_manager.dismissed.pop_front_if(|(due, _)| *due <= now) {
             self.clients.touched.push(id);
         }
-        let is_due = |manager: &LoginDesk| manager.expected.front().is_some_and(|(due, _)| *due <= now);
-        while is_due(&self.access.login_desk) || self.access.login_desk.expected.len() > UNAUTHENTICATED_MAX {
-            let Some((_, id)) = self.access.login_desk.expected.pop_front() else { return };
+        let is_due = |manager: &LoginManager| manager.expected.front().is_some_and(|(due, _)| *due <= now);
+        while is_due(&self.access.login_manager)
+            || self.access.login_manager.expected.len() > UNAUTHENTICATED_MAX
+        {
+            let Some((_, id)) = self.access.login_manager.expected.pop_front() else { return };
             if let Some(connection) = self.clients.connections.get_mut(&id)
                 && connection.admission.is_needed
             {
@@ -227,7 +229,7 @@ impl ShardHost {
 
     /// Closes the oldest unauthenticated connection that holds a permit, and frees the permit immediately. Returns whether there was one.
     pub(super) fn evict_oldest_unauthenticated(&mut self, effects: &mut Effects<Mail>) -> bool {
-        let LoginDesk { expected, seating, .. } = &mut self.access.login_desk;
+        let LoginManager { expected, seating, .. } = &mut self.access.login_manager;
         for (index, &(_, id)) in expected.iter().enumerate() {
             if let Some(connection) = self.clients.connections.get_mut(&id)
                 && connection.admission.is_needed
@@ -243,8 +245,8 @@ impl ShardHost {
     }
 
     /// Closes the password-authenticated connections of a user whose password was changed or removed.
-    pub(crate) fn cut_off_user(&mut self, name: &str, effects: &mut Effects<Mail>) {
-        if let Some(voucher) = &self.access.login_desk.logins.voucher {
+    pub(crate) fn disconnect_user(&mut self, name: &str, effects: &mut Effects<Mail>) {
+        if let Some(voucher) = &self.access.login_manager.logins.voucher {
             voucher.note_password_change();
         }
         // Certificate authentication does not depend on the stored user record.
@@ -264,10 +266,10 @@ impl ShardHost {
         &mut self,
         now: Mono,
         token: ComputationToken,
-        result: Result<Outcome, Uncomputed>,
+        result: Result<Outcome, ComputationError>,
     ) {
         let ComputationToken::Other(number) = token else { unreachable!("handshakes end before") };
-        let Some(Check { from, reply, mut origin }) = self.access.login_desk.checks.remove(&number) else {
+        let Some(Check { from, reply, mut origin }) = self.access.login_manager.checks.remove(&number) else {
             return;
         };
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return };
@@ -286,20 +288,20 @@ impl ShardHost {
         };
         if let Origin::Client(gate) = origin {
             let (throttled, delay) =
-                self.access.login_desk.throttle(now, &from, (Way::Plain, &claimed), known);
+                self.access.login_manager.throttle(now, &from, (Way::Plain, &claimed), known);
             known = throttled.and_then(|user| {
                 self.context().admit(now, &from, Arc::clone(&user), Way::Plain).map(|()| user)
             });
             if delay.is_zero() {
                 self.answer(gate, Vec::new());
             } else {
-                self.access.login_desk.delayed.insert((now + delay, from.connection), gate);
+                self.access.login_manager.delayed.insert((now + delay, from.connection), gate);
             }
         }
         let known =
             known.map_err(|refusal| if self.state.may_lack_topics() { Refusal::NotNow } else { refusal });
         if let &Err(refusal) = &known {
-            self.access.login_desk.log_refusal(now, &from, (Some(Way::Plain), Some(&claimed)), refusal);
+            self.access.login_manager.log_refusal(now, &from, (Some(Way::Plain), Some(&claimed)), refusal);
         }
         self.answer_password_check(now, reply, known);
     }
@@ -321,8 +323,11 @@ impl RequestContext<'_> {
     ) -> Result<(), Refusal> {
         let mut login = Login::Begun(Way::Plain);
         let message = format!("\0{user}\0{password}");
-        let step =
-            login.handle(message.as_bytes(), self.state.catalog.users(), &mut self.access.login_desk.logins);
+        let step = login.handle(
+            message.as_bytes(),
+            self.state.catalog.users(),
+            &mut self.access.login_manager.logins,
+        );
         match step {
             Ok(Step::Check(check)) => {
                 let Some(connection) = self.clients.connections.get_mut(&caller.connection) else {
@@ -330,12 +335,12 @@ impl RequestContext<'_> {
                 };
                 let reply = Reply { key: connection.reserve_answer(), form };
                 let pending = Check { from: caller, reply, origin: Origin::Gateway(login) };
-                self.access.login_desk.begin_check(pending, check, effects);
+                self.access.login_manager.begin_check(pending, check, effects);
                 Ok(())
             }
             Ok(_) => unreachable!("a password that is shown has to be checked"),
             Err(refusal) => {
-                self.access.login_desk.log_refusal(now, &caller, (Some(Way::Plain), Some(user)), refusal);
+                self.access.login_manager.log_refusal(now, &caller, (Some(Way::Plain), Some(user)), refusal);
                 Err(refusal)
             }
         }
@@ -353,11 +358,11 @@ impl RequestContext<'_> {
         let (gate, key) = (connection.reserve_answer(), connection.reserve_answer());
         connection.wait_for(key);
         let pending = Check { from: from.clone(), reply: Reply { key, form }, origin: Origin::Client(gate) };
-        self.access.login_desk.begin_check(pending, check, effects);
+        self.access.login_manager.begin_check(pending, check, effects);
     }
 
     /// Handles the next message of a login.
-    pub(crate) fn go_on_with_login(
+    pub(crate) fn continue_login(
         &mut self,
         now: Mono,
         from: &Requester,
@@ -368,7 +373,8 @@ impl RequestContext<'_> {
         };
         let login = &mut connection.admission.login;
         let (way, named_before) = (login.way(), login.user());
-        let mut step = login.handle(message, self.state.catalog.users(), &mut self.access.login_desk.logins);
+        let mut step =
+            login.handle(message, self.state.catalog.users(), &mut self.access.login_manager.logins);
         let claimed = named_before.or_else(|| login.user());
         if let (Some(way), Some(user)) = (way, &claimed) {
             let delay;
@@ -376,16 +382,18 @@ impl RequestContext<'_> {
                 Ok(Step::Challenge(_)) => (step, Duration::ZERO),
                 // The result is throttled once it is known. This check avoids computing one that would be rejected.
                 Ok(Step::Check(_))
-                    if self.access.login_desk.logins.throttle.would_admit(now, user, from.address()) =>
+                    if self.access.login_manager.logins.throttle.would_admit(now, user, from.address()) =>
                 {
                     (step, Duration::ZERO)
                 }
-                Ok(Step::Check(_)) => self.access.login_desk.reject(now, from, (way, user)),
-                Ok(Step::Known(..)) | Err(_) => self.access.login_desk.throttle(now, from, (way, user), step),
+                Ok(Step::Check(_)) => self.access.login_manager.reject(now, from, (way, user)),
+                Ok(Step::Known(..)) | Err(_) => {
+                    self.access.login_manager.throttle(now, from, (way, user), step)
+                }
             };
             if !delay.is_zero() {
                 self.access
-                    .login_desk
+                    .login_manager
                     .delayed
                     .insert((now + delay, from.connection), connection.reserve_answer());
             }
@@ -398,7 +406,7 @@ impl RequestContext<'_> {
             step = self.admit(now, from, Arc::clone(user), way).and(step);
         }
         if let Err(refusal) = step {
-            self.access.login_desk.log_refusal(now, from, (way, claimed.as_deref()), refusal);
+            self.access.login_manager.log_refusal(now, from, (way, claimed.as_deref()), refusal);
         }
         step
     }
@@ -408,7 +416,7 @@ impl RequestContext<'_> {
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Ok(()) };
         // Native clients are never required to reauthenticate.
         let lifetime =
-            self.access.login_desk.logins.lifetime.filter(|_| connection.protocol() == Protocol::Kafka);
+            self.access.login_manager.logins.lifetime.filter(|_| connection.protocol() == Protocol::Kafka);
         connection.begin_session(Session::new(user, way, now, lifetime))
     }
 
@@ -419,7 +427,7 @@ impl RequestContext<'_> {
         let leaves_at = now + HEARD_WITHIN;
         connection.close();
         connection.admission.leaves_at = Some(leaves_at);
-        self.access.login_desk.dismissed.push_back((leaves_at, id));
+        self.access.login_manager.dismissed.push_back((leaves_at, id));
     }
 }
 
@@ -441,11 +449,11 @@ impl Clients {
 
 impl AccessControl {
     /// Logs that a client was rejected for not logging in, since many clients only report a timeout to their users.
-    pub(crate) fn tell_nameless(&mut self, now: Mono, from: &Requester) {
+    pub(crate) fn log_missing_login(&mut self, now: Mono, from: &Requester) {
         // A client with a certificate needs a more specific reason.
         let has_certificate = from.certificate().is_some();
         let refusal = if has_certificate { Refusal::Nameless } else { Refusal::NotTried };
-        self.login_desk.log_refusal(now, from, (None, None), refusal);
+        self.login_manager.log_refusal(now, from, (None, None), refusal);
     }
 }
 
@@ -476,5 +484,5 @@ pub(crate) fn login_stamp(authorizer: Authorizer<'_>, name: &str) -> Option<Hidd
     let user = authorizer.state.catalog.users().get(name).filter(|user| !user.logins.is_empty())?;
     let keys = user.logins.values().map(|kept| kept.keys().0);
     let texts: Vec<&[u8]> = core::iter::once(name.as_bytes()).chain(keys).collect();
-    Some(Hidden(authorizer.access.login_desk.logins.voucher.as_ref()?.digest(&texts).as_ref().to_vec()))
+    Some(Hidden(authorizer.access.login_manager.logins.voucher.as_ref()?.digest(&texts).as_ref().to_vec()))
 }

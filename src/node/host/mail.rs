@@ -11,13 +11,13 @@ use ringmain_wire::native::hot::ShardHeat;
 use ringmain_wire::native::layout::{LayoutResponse, RecoverResponse};
 use ringmain_wire::native::messages::{ShardStages, ShardStats};
 
-use super::outbox::{LETTERS_MAX, Letter};
-use crate::data::fetch_messages::FetchPost;
+use super::outbox::{LETTERS_MAX, MailEnvelope};
+use crate::data::fetch_messages::FetchMail;
 use crate::data::partition_tasks::{PartitionTask, TaskResult};
-use crate::data::{Acks, ForwardedBatch, OffsetFound, OffsetWanted, ProducedPart};
+use crate::data::{Acks, ForwardedBatch, OffsetFound, OffsetLookup, ProducedPart};
 use crate::groups::GroupPost;
 use crate::hot::ThrottleRate;
-use crate::metadata::messages::MetadataPost;
+use crate::metadata::messages::MetadataMessage;
 use crate::transactions::TransactionPost;
 
 /// Maximum number of produce requests in flight from one shard to another, where they may wait for store capacity. At the limit, the
@@ -27,14 +27,14 @@ pub const PRODUCES_MAX: usize = 256;
 pub const REQUESTS_MAX: usize = 128;
 
 /// The number of envelope kinds: fetches, groups, transactions, metadata and quotas.
-const LETTER_KINDS: usize = 5;
+const ENVELOPE_KINDS: usize = 5;
 /// The number of message kinds of which at most one is in flight: `Applied`, `FormerLogsSettled` and `Drained`.
 const SINGLE_KINDS: usize = 3;
 
 /// Queue capacity in each direction between two shards. Senders respect the limits, so a queue never fills. It covers the requests and
 /// responses of both sides, the envelopes plus two pure acknowledgements per kind, and the single messages.
 pub const QUEUE_ROOM: usize =
-    2 * (PRODUCES_MAX + REQUESTS_MAX) + LETTER_KINDS * (LETTERS_MAX + 2) + SINGLE_KINDS;
+    2 * (PRODUCES_MAX + REQUESTS_MAX) + ENVELOPE_KINDS * (LETTERS_MAX + 2) + SINGLE_KINDS;
 
 /// A query for a shard's own state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -131,14 +131,14 @@ pub enum Mail {
     /// Messages about fetches of either shard's clients.
     Fetches {
         /// The envelope with the messages.
-        letter: Letter<FetchPost>,
+        letter: MailEnvelope<FetchMail>,
     },
     /// Requests offset lookups in the receiver's partitions. The response is `ListedOffsets`.
     ListOffsets {
         /// The sender's request.
         request: RequestNumber,
         /// The lookups, each with its index in the request.
-        parts: Vec<(u32, OffsetWanted)>,
+        parts: Vec<(u32, OffsetLookup)>,
     },
     /// The response to `ListOffsets`.
     ListedOffsets {
@@ -185,24 +185,24 @@ pub enum Mail {
     /// Controller decisions and leadership changes.
     Metadata {
         /// The envelope with the messages.
-        letter: Letter<MetadataPost>,
+        letter: MailEnvelope<MetadataMessage>,
     },
     /// Acknowledges a controller change that was delivered by `Metadata`.
     Applied,
     /// Requests to the receiver's group coordinators, and responses to its requests.
     Groups {
         /// The envelope with the messages.
-        letter: Letter<GroupPost>,
+        letter: MailEnvelope<GroupPost>,
     },
     /// Transaction requests and responses.
     Transactions {
         /// The envelope with the messages.
-        letter: Letter<TransactionPost>,
+        letter: MailEnvelope<TransactionPost>,
     },
     /// The sender's quota usage.
     Quotas {
         /// The envelope with the messages.
-        letter: Letter<Used>,
+        letter: MailEnvelope<Used>,
     },
     /// Notifies shard 0 that the sender no longer depends on the logs of previous runs. Sent once.
     FormerLogsSettled,

@@ -56,7 +56,7 @@ use std::time::Duration;
 use ringmain_access::wrong_port::WrongPorts;
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::controller::{self, Controller};
-use ringmain_metadata::health::full_disk_words;
+use ringmain_metadata::health::full_disk_message;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::{Event, Listener, Received};
 use ringmain_shard::host::Host;
@@ -73,16 +73,16 @@ use crate::cluster::drivers::Drivers;
 use crate::cluster::growth::Growth;
 pub use crate::cluster::growth::{DISK_LOST, claim_parts};
 use crate::data::PartError;
-use crate::data::list_offsets::Lookings;
+use crate::data::list_offsets::PendingOffsetLookups;
 use crate::data::order::Refusals;
-use crate::data::records::RecordJudge;
+use crate::data::records::RecordValidator;
 use crate::groups::Groups;
 use crate::hot::Hot;
 use crate::hot::host::poll_heat;
 use crate::kafka::KafkaWork;
-use crate::kafka::chunked_produce::resume_portions;
-use crate::kafka::elect_leaders::poll_electing;
-use crate::metadata::adjusting::Adjusting;
+use crate::kafka::chunked_produce::resume_chunked_produces;
+use crate::kafka::elect_leaders::poll_pending_elections;
+use crate::metadata::adjusting::PendingAdjustments;
 use crate::metadata::leaving::Leaving;
 use crate::metadata::producer_ids::ProducerIds;
 use crate::peer::Links;
@@ -92,15 +92,15 @@ use components::{AccessControl, Clients, DataPath, MetadataWork, ShardState};
 use congestion::Congestion;
 use connection::Protocol;
 use faults::Faults;
-use former_logs::FormerLogRemoval;
 pub use former_logs::FormerLogs;
-use frame_budget::FrameRoom;
+use former_logs::OldLogRemoval;
+use frame_budget::FrameBudget;
 use incremental_responses::IncrementalResponses;
 use kafka_settings::KafkaSettings;
 pub use lending::LENT_BYTES_MAX_DEFAULT;
 use lending::Lending;
 use lifecycle::Life;
-use logins::LoginDesk;
+use logins::LoginManager;
 use mail::Mail;
 use peers::{Peers, RequestKind};
 use requester::Requester;
@@ -170,9 +170,9 @@ pub struct ShardHost {
     pub(crate) transactions: Transactions,
     pub(crate) traces: Option<Box<crate::traces::Traces>>,
     /// Set on shard 0 only.
-    pub(crate) former_logs: Option<FormerLogRemoval>,
+    pub(crate) former_logs: Option<OldLogRemoval>,
     /// Whether shard 0 has been notified that this shard no longer depends on the WAL files of previous runs.
-    pub(crate) told_former_logs: bool,
+    pub(crate) has_reported_old_logs: bool,
 }
 
 impl ShardHost {
@@ -200,29 +200,29 @@ impl ShardHost {
             kafka: KafkaSettings::default(),
             transactions: Transactions::new(identity.shards),
             traces: None,
-            former_logs: former_logs.map(|logs| FormerLogRemoval::new(logs, identity.shards)),
-            told_former_logs: false,
+            former_logs: former_logs.map(|logs| OldLogRemoval::new(logs, identity.shards)),
+            has_reported_old_logs: false,
             metadata_work: MetadataWork {
                 producer_ids: ProducerIds::default(),
-                adjusting: Adjusting::default(),
+                adjusting: PendingAdjustments::default(),
                 leaving: Leaving::default(),
             },
             kafka_work: KafkaWork::default(),
             data: DataPath {
                 congestion: Congestion::default(),
-                record_judge: RecordJudge::default(),
+                record_validator: RecordValidator::default(),
                 refusals: Refusals::default(),
                 lending: Lending::within(lent_bytes_max),
-                lookings: Lookings::default(),
+                offset_lookups: PendingOffsetLookups::default(),
             },
             access: AccessControl {
                 encryption: None,
-                login_desk: LoginDesk::default(),
+                login_manager: LoginManager::default(),
                 audit: Audit::default(),
             },
             clients: Clients {
                 connections: BTreeMap::new(),
-                frame_room: FrameRoom::new(Protocol::Kafka.frame_bytes_max(identity.frame_bytes_max)),
+                frame_room: FrameBudget::new(Protocol::Kafka.frame_bytes_max(identity.frame_bytes_max)),
                 slow_clients: SlowClients::default(),
                 wrong_ports: WrongPorts::default(),
                 turns: Turns::default(),
@@ -298,23 +298,23 @@ impl ShardHost {
         match mail {
             Mail::Produce { request, acks, batches, sent } => {
                 self.stages.handle_mail(now.mono, sent);
-                self.handle_sent_by_shard(now, (from, request), acks, batches, effects);
+                self.handle_forwarded_by_shard(now, (from, request), acks, batches, effects);
             }
             Mail::Produced { request, parts, paces, sent } => {
                 self.hot.handle_paces(now.mono, from, &paces);
                 self.stages.handle_mail(now.mono, sent);
                 self.peers.handle_over(from, RequestKind::Produce);
-                self.handle_produced_there(now.mono, from, request, parts);
+                self.handle_forwarded_produce_results(now.mono, from, request, parts);
             }
-            Mail::Fetches { letter } => self.handle_fetch_post(now.mono, from, letter, effects),
+            Mail::Fetches { letter } => self.handle_fetch_envelope(now.mono, from, letter, effects),
             Mail::ListOffsets { request, parts } => {
-                self.list_offsets_here(RequestSender::Shard(from, request), parts, effects);
+                self.list_local_offsets(RequestSender::Shard(from, request), parts, effects);
             }
             Mail::ListedOffsets { request, parts } => {
                 self.peers.handle_over(from, RequestKind::Request);
                 self.handle_listed_offsets(request, parts);
             }
-            Mail::Tasks { request, tasks } => self.do_tasks_here(from, request, &tasks, effects),
+            Mail::Tasks { request, tasks } => self.run_local_tasks(from, request, &tasks, effects),
             Mail::TasksDone { request, parts } => {
                 self.peers.handle_over(from, RequestKind::Request);
                 self.handle_tasks_done(request, parts);
@@ -330,12 +330,12 @@ impl ShardHost {
             Mail::Command { request, command } => {
                 self.state.handle_command(controller::Origin { shard: from, request }, command);
             }
-            Mail::Metadata { letter } => self.handle_metadata_post(now.mono, from, letter, effects),
+            Mail::Metadata { letter } => self.handle_metadata_messages(now.mono, from, letter, effects),
             Mail::Applied => self.handle_applied(effects),
-            Mail::Groups { letter } => self.handle_group_post(now, from, letter, effects),
-            Mail::Transactions { letter } => self.handle_transaction_post(from, letter),
-            Mail::Quotas { letter } => self.throttling.handle_post(now.mono, from, letter),
-            Mail::FormerLogsSettled => self.handle_shard_settled(effects),
+            Mail::Groups { letter } => self.handle_group_messages(now, from, letter, effects),
+            Mail::Transactions { letter } => self.handle_transaction_messages(from, letter),
+            Mail::Quotas { letter } => self.throttling.handle_messages(now.mono, from, letter),
+            Mail::FormerLogsSettled => self.handle_old_logs_released(effects),
             Mail::Drained => self.peers.handle_drained(from),
         }
     }
@@ -348,7 +348,7 @@ impl ShardHost {
         result: Result<Appended, PartError>,
         effects: &mut Effects<Mail>,
     ) {
-        self.trace_settled(now, ticket, &result);
+        self.trace_completed(now, ticket, &result);
         let (request, part) = requests::of_ticket(ticket);
         match self.requests.get_mut(request) {
             Some(Waiting::Produce(_)) => self.handle_produced(now, request, part, result),
@@ -390,7 +390,7 @@ impl ShardHost {
         self.handle_completions(now, effects);
         while let Some(ticket) = self.state.store.poll_woken() {
             let (request, _) = requests::of_ticket(ticket);
-            self.retry_fetch_here(request, effects);
+            self.retry_local_fetch(request, effects);
         }
         while let Some(read) = self.state.store.poll_read() {
             match self.state.cluster.as_mut().filter(|cluster| cluster.replicas.waits_for(read.ticket)) {
@@ -403,10 +403,10 @@ impl ShardHost {
                 telling.tell(&self.state.catalog);
             }
         }
-        let words = full_disk_words(self.state.cluster.is_some());
-        self.faults.note_room(self.state.identity.shard, self.state.store.lacks_disk_room(), words);
+        let words = full_disk_message(self.state.cluster.is_some());
+        self.faults.note_room(self.state.identity.shard, self.state.store.lacks_disk_space(), words);
         self.faults.note_clock(self.state.identity.shard, self.state.store.held_back());
-        self.poll_former_logs(effects);
+        self.poll_old_logs(effects);
     }
 }
 
@@ -448,7 +448,7 @@ impl Host for ShardHost {
                 unreachable!("{dial:?} was not asked for")
             }
             Event::File { token, result } => {
-                if !self.handle_former_logs_step(now.mono, token, &result, effects) {
+                if !self.handle_old_log_removal_step(now.mono, token, &result, effects) {
                     self.state.store.handle_file(now, token, result, effects);
                     self.handle_store(now.mono, effects);
                 }
@@ -462,7 +462,7 @@ impl Host for ShardHost {
     }
 
     fn poll_awaited(&mut self, now: Now, effects: &mut Effects<Mail>) {
-        self.let_awaited_go(now, effects);
+        self.submit_urgent_work(now, effects);
     }
 
     fn finish_turn(&mut self, now: Now, effects: &mut Effects<Mail>) {
@@ -473,10 +473,10 @@ impl Host for ShardHost {
         self.resume_connections(now, effects);
         self.resume_producers(now, effects);
         while let Some(request) = self.requests.pop_due(now.mono) {
-            self.finish_fetch_here(request, effects);
+            self.finish_local_fetch(request, effects);
         }
         self.state.store.time_out_stalled_requests(now.mono);
-        self.retry_former_logs(now.mono, effects);
+        self.retry_old_log_removal(now.mono, effects);
         self.handle_store(now.mono, effects);
         // Repeat until no more memory is borrowed or returned: after that, only an event can wake a waiting fetch.
         while self.poll_lending(effects) {
@@ -487,13 +487,13 @@ impl Host for ShardHost {
         self.poll_groups(now, effects);
         self.poll_adjusting(effects);
         self.poll_leaving(effects);
-        self.poll_lookings(effects);
+        self.poll_offset_lookups(effects);
         // Runs before the store, so that closing the log submits its last commit group in this same iteration.
-        self.poll_life(now.mono, effects);
-        resume_portions(self, now, effects);
+        self.poll_lifecycle(now.mono, effects);
+        resume_chunked_produces(self, now, effects);
         self.poll_cluster(now.mono, effects);
-        self.poll_growth(now, effects, poll_electing);
-        self.answer_changes_without_room(now.mono, effects);
+        self.poll_growth(now, effects, poll_pending_elections);
+        self.fail_changes_on_full_disk(now.mono, effects);
         // The controller decides based on the applied metadata, which may have just changed.
         self.poll_controller(now.wall, effects);
         let before_writes = effects.len();
@@ -502,7 +502,7 @@ impl Host for ShardHost {
         self.state.feed_replicas(now.mono, effects);
         self.state.send_ahead_of(before_writes, now.mono, effects);
         self.watch_cluster(now);
-        self.clients.cut_off_slow_clients(now.mono, effects);
+        self.clients.disconnect_slow_clients(now.mono, effects);
         self.disconnect_unauthenticated(now.mono, effects);
         self.access.audit.tell(now.mono);
         self.poll_incremental_responses();
@@ -511,9 +511,9 @@ impl Host for ShardHost {
             self.clients.poll_connection(now.mono, id, effects);
         }
         self.poll_links(now.mono, effects);
-        self.poll_metadata_post(effects);
-        self.poll_fetch_post(effects);
-        self.poll_quota_post(now.mono, effects);
+        self.poll_metadata_outbox(effects);
+        self.poll_fetch_outbox(effects);
+        self.poll_quota_outbox(now.mono, effects);
         self.stages.finish_turn();
     }
 
@@ -540,14 +540,14 @@ impl Host for ShardHost {
             self.clients.incremental_responses.deadline(),
             self.metadata_work.adjusting.deadline(),
             self.metadata_work.leaving.deadline(),
-            self.data.lookings.deadline(),
-            self.access.login_desk.deadline(),
+            self.data.offset_lookups.deadline(),
+            self.access.login_manager.deadline(),
             self.access.audit.deadline(),
             self.throttling.deadline(self.state.catalog.quotas()),
             self.state.controller.as_ref().and_then(Controller::deadline),
             self.clients.turns.deadline(),
             self.state.growth.deadline(),
-            former_logs.and_then(FormerLogRemoval::deadline),
+            former_logs.and_then(OldLogRemoval::deadline),
             self.state.links.as_ref().and_then(Links::deadline),
             self.state.cluster.as_ref().and_then(Cluster::deadline),
         ];

@@ -53,7 +53,7 @@ impl ShardHost {
     }
 
     /// Submits the admitted commands to the controller.
-    pub(crate) fn ask_for_mutations(
+    pub(crate) fn submit_mutations(
         &mut self,
         from: &Requester,
         form: Form,
@@ -63,7 +63,7 @@ impl ShardHost {
     ) -> Flow {
         let &Mutations { now, partitions, may_refuse, has_refused, .. } = mutations;
         if !self.state.has_quotas() {
-            return self.ask_controller(from, form, commands, effects);
+            return self.submit_to_controller(from, form, commands, effects);
         }
         // Without commands, the response is sent immediately, so the throttle time must be set first. With commands, the request may be
         // processed again.
@@ -74,9 +74,9 @@ impl ShardHost {
         };
         if commands.is_empty() {
             count(self);
-            return self.ask_controller(from, form, commands, effects);
+            return self.submit_to_controller(from, form, commands, effects);
         }
-        let flow = self.ask_controller(from, form, commands, effects);
+        let flow = self.submit_to_controller(from, form, commands, effects);
         if flow == Flow::Next {
             count(self);
         }

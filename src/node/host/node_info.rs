@@ -14,7 +14,7 @@ use crate::host::components::AccessControl;
 
 /// The certificate state and TLS statistics of a node that has a certificate.
 #[derive(Debug)]
-pub struct EncryptionTold {
+pub struct EncryptionStats {
     /// The status of the node's certificate.
     pub certificate: Standing,
     /// The node's TLS handshake counters.
@@ -30,14 +30,14 @@ impl ShardHost {
     }
 
     /// Sets the node's certificate state and TLS statistics.
-    pub fn set_encryption(&mut self, encryption: Option<EncryptionTold>) {
+    pub fn set_encryption(&mut self, encryption: Option<EncryptionStats>) {
         self.access.encryption = encryption;
     }
 
     /// Returns the certificate and handshake counters. Only the first shard reports them.
     pub(super) fn encryption_counters(&self) -> impl Iterator<Item = Counter> {
         let stats = self.access.encryption.iter().filter(|_| self.state.identity.shard == ShardId(0));
-        let counters = stats.flat_map(|EncryptionTold { certificate, handshakes, .. }| {
+        let counters = stats.flat_map(|EncryptionStats { certificate, handshakes, .. }| {
             [
                 ("certificate_days_left", certificate.days_left()),
                 ("certificate_renewal_refused", u64::from(certificate.is_renewal_refused())),

@@ -10,7 +10,7 @@ const TAKEN_MAX: usize = LETTERS_MAX / 2;
 
 /// An envelope: a batch of messages from one shard to another.
 #[derive(Debug)]
-pub struct Letter<Line> {
+pub struct MailEnvelope<Line> {
     /// The number of the receiver's envelopes that this one acknowledges.
     taken: usize,
     lines: Vec<Line>,
@@ -53,7 +53,7 @@ impl<Line> Post<Line> {
     }
 
     /// Handles a received envelope and returns its messages.
-    pub(crate) fn open(&mut self, from: ShardId, envelope: Letter<Line>) -> Vec<Line> {
+    pub(crate) fn open(&mut self, from: ShardId, envelope: MailEnvelope<Line>) -> Vec<Line> {
         self.has_news = true;
         let other = &mut self.others[usize::from(from.get())];
         other.under_way -= envelope.taken;
@@ -63,7 +63,7 @@ impl<Line> Post<Line> {
     }
 
     /// Returns the envelopes to send now.
-    pub(crate) fn poll_letters(&mut self) -> impl Iterator<Item = (ShardId, Letter<Line>)> {
+    pub(crate) fn poll_envelopes(&mut self) -> impl Iterator<Item = (ShardId, MailEnvelope<Line>)> {
         let others = if core::mem::take(&mut self.has_news) { self.others.len() } else { 0 };
         (0..).zip(&mut self.others[..others]).filter_map(|(to, other)| {
             let has_room = other.under_way < LETTERS_MAX;
@@ -72,7 +72,7 @@ impl<Line> Post<Line> {
                 return None;
             }
             other.under_way += usize::from(!lines.is_empty());
-            Some((ShardId(to), Letter { taken: core::mem::take(&mut other.taken), lines }))
+            Some((ShardId(to), MailEnvelope { taken: core::mem::take(&mut other.taken), lines }))
         })
     }
 }
@@ -84,12 +84,12 @@ mod tests {
     const HERE: ShardId = ShardId(0);
     const THERE: ShardId = ShardId(1);
 
-    fn sent(post: &mut Post<usize>) -> Vec<Letter<usize>> {
-        post.poll_letters().map(|(_, envelope)| envelope).collect()
+    fn sent(post: &mut Post<usize>) -> Vec<MailEnvelope<usize>> {
+        post.poll_envelopes().map(|(_, envelope)| envelope).collect()
     }
 
     #[test]
-    fn what_finds_no_room_goes_with_the_next_letter_that_does() {
+    fn messages_that_do_not_fit_go_with_the_next_envelope() {
         let (mut here, mut there) = (Post::new(2), Post::new(2));
         let mut letters = Vec::new();
         for line in 0..1_000 {
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn letters_that_cross_say_that_others_were_taken() {
+    fn crossing_envelopes_acknowledge_earlier_ones() {
         let (mut here, mut there) = (Post::new(2), Post::new(2));
         for line in 0..10 * LETTERS_MAX {
             here.push(THERE, line);

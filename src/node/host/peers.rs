@@ -7,8 +7,8 @@ use ringmain_wire::ids::ShardId;
 
 use super::mail::{PRODUCES_MAX, REQUESTS_MAX};
 use super::outbox::Post;
-use crate::data::fetch_messages::FetchPost;
-use crate::metadata::messages::MetadataPost;
+use crate::data::fetch_messages::FetchMail;
+use crate::metadata::messages::MetadataMessage;
 
 /// The kinds of requests that are limited separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,9 +43,9 @@ pub(crate) struct Peers {
     /// A waiting connection was just admitted and has not sent its request yet.
     is_admitting: bool,
     /// The outbox for fetch messages.
-    pub(crate) fetch_post: Post<FetchPost>,
+    pub(crate) fetch_post: Post<FetchMail>,
     /// The outbox for metadata messages.
-    pub(crate) metadata_post: Post<MetadataPost>,
+    pub(crate) metadata_outbox: Post<MetadataMessage>,
 }
 
 #[derive(Debug)]
@@ -72,7 +72,7 @@ impl Peers {
     /// Creates the state for `shards` shards, with no outstanding requests.
     pub(crate) fn new(shards: u16) -> Self {
         let peers = (0..shards).map(|_| Peer { lanes: OPEN_MAX.map(Lane::new), drained: false }).collect();
-        Self { peers, is_admitting: false, fetch_post: Post::new(shards), metadata_post: Post::new(shards) }
+        Self { peers, is_admitting: false, fetch_post: Post::new(shards), metadata_outbox: Post::new(shards) }
     }
 
     /// Whether another request can be sent to `shard`. False while others wait for the same lane, unless one of them is being admitted.
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_already_does_not_wait_once_more() {
+    fn waiting_connection_is_not_queued_twice() {
         let mut peers = Peers::new(2);
         (0..REQUESTS_MAX).for_each(|_| peers.handle_asked(PEER, RequestKind::Request));
         let waits = ConnectionId { slot: 0, generation: 1 };

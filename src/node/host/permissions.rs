@@ -31,7 +31,7 @@ impl<'a> Judge<'a> {
     }
 
     /// Whether authentication is off.
-    pub(crate) fn is_without_logins(self) -> bool {
+    pub(crate) fn is_authentication_off(self) -> bool {
         self.demand == Demand::Off
     }
 
@@ -117,7 +117,7 @@ fn caller(from: &Requester) -> Caller<'_> {
 impl<'a> Authorizer<'a> {
     /// Returns the authorizer.
     pub(crate) fn judge(self) -> Judge<'a> {
-        Judge::new(&self.state.catalog, self.access.login_desk.logins.demand)
+        Judge::new(&self.state.catalog, self.access.login_manager.logins.demand)
     }
 
     /// Whether a client may perform an operation. `api` names the request in the audit log.
@@ -134,7 +134,7 @@ impl<'a> Authorizer<'a> {
         }
         let (is_allowed, by) = judge.decide(from, operation, resource);
         is_allowed
-            || self.access.is_only_told(
+            || self.access.audit_denial(
                 judge,
                 from,
                 api,
@@ -157,7 +157,7 @@ impl<'a> Authorizer<'a> {
         }
         let is_allowed = self.state.catalog.permissions().allow_anywhere(caller(from), operation, kind);
         let wish = || Wish::new(from.user.as_deref(), operation, Resource { kind, name: ANY });
-        is_allowed || self.access.is_only_told(judge, from, api, wish(), None)
+        is_allowed || self.access.audit_denial(judge, from, api, wish(), None)
     }
 
     /// Whether a client may create a topic of that name.
@@ -175,7 +175,7 @@ impl<'a> Authorizer<'a> {
 
 impl AccessControl {
     /// Records a denial in the audit log. Returns whether the request proceeds anyway, as in trial mode.
-    fn is_only_told(
+    fn audit_denial(
         &self,
         judge: Judge<'_>,
         from: &Requester,

@@ -11,7 +11,7 @@ use ringmain_wire::ids::ShardId;
 use super::ShardHost;
 use super::mail::Mail;
 use super::peers::RequestKind;
-use crate::data::fetch_messages::FetchPost;
+use crate::data::fetch_messages::FetchMail;
 
 impl ShardHost {
     pub(super) fn handle_sent(&mut self, now: Mono, id: ConnectionId, segments: Vec<Bytes>) {
@@ -31,7 +31,7 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         let Some(mut connection) = self.clients.connections.remove(&id) else { return };
-        self.access.login_desk.seating.handle_closed(id);
+        self.access.login_manager.seating.handle_closed(id);
         self.clients.frame_room.give_back(id);
         self.data.congestion.forget(id);
         self.kafka_work.portions.forget(id);
@@ -43,7 +43,7 @@ impl ShardHost {
         let fetch = connection.fetch();
         self.release(owners.zip(unsent).chain(queued));
         if let Some(fetch) = fetch {
-            self.give_up_fetch(fetch, effects);
+            self.abandon_fetch(fetch, effects);
         }
     }
 
@@ -58,7 +58,7 @@ impl ShardHost {
             }
         }
         for (to, segments) in foreign {
-            self.peers.fetch_post.push(to, FetchPost::Release { segments });
+            self.peers.fetch_post.push(to, FetchMail::Release { segments });
             // A response contains at most one sub-fetch per shard, so this completes exactly one.
             self.peers.handle_over(to, RequestKind::Fetch);
         }

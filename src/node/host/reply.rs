@@ -12,7 +12,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::ids::ProducerId;
 use ringmain_wire::native::frame::Api;
 use ringmain_wire::native::groups::GroupListing;
-use ringmain_wire::peer::TransactionAnswer;
+use ringmain_wire::peer::TransactionReply;
 
 use super::ShardHost;
 use super::connection::{AnswerKey, Segment};
@@ -26,7 +26,7 @@ use crate::data::partition_tasks::TaskResult;
 use crate::data::{FetchedPart, ProducedPart};
 use crate::host::components::Clients;
 use crate::kafka::form::{respond_with_kafka_decisions, respond_with_kafka_reports};
-use crate::kafka::sasl::answer_kafka_login;
+use crate::kafka::sasl::complete_kafka_login;
 use crate::native::permissions::without_hidden_offsets;
 use crate::native::stats::native_reports;
 use crate::native::topics::native_decision;
@@ -154,12 +154,12 @@ impl ShardHost {
     }
 
     /// Responds to a transaction request once all its parts have results.
-    pub(crate) fn respond_transactions(&mut self, reply: Reply, mut responses: Vec<TransactionAnswer>) {
+    pub(crate) fn respond_transactions(&mut self, reply: Reply, mut responses: Vec<TransactionReply>) {
         // The client may have disconnected.
         let Some(from) = self.clients.requester(reply.key.connection) else { return };
         let judge = self.authorizer().judge();
         for answer in &mut responses {
-            let TransactionAnswer::Described(all) = answer else { continue };
+            let TransactionReply::Described(all) = answer else { continue };
             all.retain(|it| judge.shows(from, Resource::transactional_id(&it.id)));
             all.iter_mut()
                 .for_each(|it| it.topics.retain(|topic| judge.shows(from, Resource::topic(&topic.name))));
@@ -211,7 +211,7 @@ impl ShardHost {
                 let stamp = known.map(|user| login_stamp(self.authorizer(), &user).unwrap_or_default());
                 self.clients.respond_owned(reply.key, form.password_checked(stamp));
             }
-            Form::Kafka(form) => answer_kafka_login(self, now, reply.key, form, known.map(drop)),
+            Form::Kafka(form) => complete_kafka_login(self, now, reply.key, form, known.map(drop)),
         }
     }
 

@@ -39,7 +39,7 @@ impl Requester {
     }
 
     /// Returns this requester as the gateway acting on behalf of a client at `address`.
-    pub(crate) fn asking_for(self, address: IpAddr) -> Self {
+    pub(crate) fn on_behalf_of_address(self, address: IpAddr) -> Self {
         let remote = SocketAddr::new(address, 0);
         let local = self.ends.map_or(remote, |ends| ends.local);
         Self { ends: Some(Ends { local, remote }), is_node_itself: false, ..self }

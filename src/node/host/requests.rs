@@ -21,7 +21,7 @@ use crate::data::partition_tasks::{LocalTasks, TaskGather};
 use crate::data::produce::{Producing, RemoteProduce};
 use crate::data::{FetchPart, FetchedPart};
 use crate::groups::{GroupGather, SeatId};
-use crate::metadata::topics::Deciding;
+use crate::metadata::topics::PendingCommands;
 use crate::peer::Peer;
 use crate::transactions::{InStore, RequestKind};
 
@@ -71,7 +71,7 @@ pub(crate) enum Waiting {
     /// The part of a request's tasks that runs on partitions of this shard.
     LocalTasks(LocalTasks),
     /// Controller decisions for a client of this shard.
-    Decisions(Deciding),
+    Decisions(PendingCommands),
     /// A controller decision for another node.
     PeerDecision {
         /// That node's first shard.
@@ -165,7 +165,7 @@ impl LocalFetch {
     }
 
     /// Whether the wait was cancelled.
-    pub(crate) fn is_called_off(&self) -> bool {
+    pub(crate) fn is_wait_cancelled(&self) -> bool {
         self.deadline == Mono::default()
     }
 
@@ -279,13 +279,13 @@ impl Requests {
     }
 
     /// Returns the numbers of the sub-fetches waiting on this shard.
-    pub(crate) fn fetches_here(&self) -> Vec<RequestNumber> {
+    pub(crate) fn local_fetches(&self) -> Vec<RequestNumber> {
         let fetches = self.waiting.iter().filter(|(_, waiting)| matches!(waiting, Waiting::LocalFetch(_)));
         fetches.map(|(&number, _)| number).collect()
     }
 
     /// Returns the number of the local sub-fetch that belongs to another shard's fetch.
-    pub(crate) fn fetch_here_of(&self, shard: ShardId, request: RequestNumber) -> Option<RequestNumber> {
+    pub(crate) fn local_fetch_of(&self, shard: ShardId, request: RequestNumber) -> Option<RequestNumber> {
         self.shares.get(&(shard, request)).copied()
     }
 }
@@ -320,11 +320,11 @@ mod tests {
         let mut requests = Requests::default();
         requests.insert(Waiting::Change);
         let number = requests.insert(Waiting::LocalFetch(here));
-        assert_eq!(requests.fetch_here_of(one, 7), Some(number));
-        assert_eq!(requests.fetch_here_of(other, 7), None);
+        assert_eq!(requests.local_fetch_of(one, 7), Some(number));
+        assert_eq!(requests.local_fetch_of(other, 7), None);
         let waiting = requests.remove(number).unwrap();
-        assert_eq!(requests.fetch_here_of(one, 7), None);
+        assert_eq!(requests.local_fetch_of(one, 7), None);
         requests.put_back(number, waiting);
-        assert_eq!(requests.fetch_here_of(one, 7), Some(number));
+        assert_eq!(requests.local_fetch_of(one, 7), Some(number));
     }
 }

@@ -23,9 +23,9 @@ pub(crate) struct SlowClients {
     /// The number of connections closed so far.
     cut_off: u64,
     /// When an oversized request was last logged.
-    told_at: Option<Mono>,
+    advertised_endpoint: Option<Mono>,
     /// Oversized requests since then that were not logged.
-    untold: u64,
+    from_failover_error: u64,
 }
 
 impl SlowClients {
@@ -41,12 +41,15 @@ impl SlowClients {
     /// Counts a connection closed for an oversized request. If it is to be logged now, returns how many others were not.
     pub(crate) fn handle_too_large(&mut self, now: Mono) -> Option<u64> {
         self.cut_off += 1;
-        if self.told_at.is_some_and(|told_at| now.since(told_at) < REPEAT_EVERY) {
-            self.untold += 1;
+        if self
+            .advertised_endpoint
+            .is_some_and(|advertised_endpoint| now.since(advertised_endpoint) < REPEAT_EVERY)
+        {
+            self.from_failover_error += 1;
             return None;
         }
-        self.told_at = Some(now);
-        Some(core::mem::take(&mut self.untold))
+        self.advertised_endpoint = Some(now);
+        Some(core::mem::take(&mut self.from_failover_error))
     }
 }
 
@@ -61,7 +64,7 @@ impl Clients {
     }
 
     /// Closes connections whose frames arrive too slowly while others wait, and those that have left a response unread for too long.
-    pub(crate) fn cut_off_slow_clients(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+    pub(crate) fn disconnect_slow_clients(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         while let Some(id) = self.frame_room.poll_overdue(now) {
             if let Some(connection) = self.connections.get_mut(&id) {
                 tracing::debug!(?id, "disconnected: a large frame stalled while others wait for memory");

@@ -19,7 +19,7 @@ use super::requester::Requester;
 use super::requests::Waiting;
 use crate::cluster::rollout;
 use crate::host::components::{Clients, ShardState};
-use crate::hot::host::{heat_counters, heat_here};
+use crate::hot::host::{heat_counters, local_heat};
 
 /// A query to several shards that is waiting for their reports.
 #[derive(Debug)]
@@ -95,7 +95,7 @@ impl ShardHost {
         let elsewhere = match question {
             Question::Replicas(topic) => self.query_remote_replicas(number, topic),
             Question::Quorum => self.query_remote_replicas(number, TopicId::METADATA),
-            Question::Heat { this_node_only: false } => self.ask_heat(number),
+            Question::Heat { this_node_only: false } => self.query_remote_heat(number),
             _ => 0,
         };
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
@@ -153,8 +153,8 @@ impl ShardHost {
     /// Returns this shard's report for a query.
     pub(crate) fn report(&self, question: Question) -> ShardReport {
         match question {
-            Question::Stats => ShardReport::Stats(self.stats_here()),
-            Question::Heat { .. } => ShardReport::Heat(Some(heat_here(self))),
+            Question::Stats => ShardReport::Stats(self.local_stats()),
+            Question::Heat { .. } => ShardReport::Heat(Some(local_heat(self))),
             Question::Sizes => ShardReport::Sizes(self.state.sizes()),
             Question::Stages => {
                 ShardReport::Stages(self.stages.tell(self.state.identity.shard, self.state.store.stages()))
@@ -173,7 +173,7 @@ impl ShardHost {
         }
     }
 
-    fn stats_here(&self) -> ShardStats {
+    fn local_stats(&self) -> ShardStats {
         let owners = [
             self.clients.connection_memory(),
             self.clients.frame_room.memory(),
@@ -224,7 +224,7 @@ impl ShardHost {
         let counters = [
             ("connections", self.clients.connections.len() as u64),
             ("connections_cut_off_total", self.clients.slow_clients.cut_off()),
-            ("logins_failed_total", self.access.login_desk.failed()),
+            ("logins_failed_total", self.access.login_manager.failed()),
             ("requests_refused_total", self.access.audit.refused()),
             ("throttled_total", self.throttling.throttled()),
             ("throttled_ms", self.throttling.waited_ms()),
@@ -237,17 +237,17 @@ impl ShardHost {
             ("partitions", partitions),
             ("partitions_damaged", damaged),
             ("without_io_uring", u64::from(self.state.drivers.is_without_uring())),
-            ("disk_full", u64::from(self.state.store.lacks_disk_room())),
+            ("disk_full", u64::from(self.state.store.lacks_disk_space())),
             (
                 "partitions_held_by_clock",
                 self.state.store.held_back().map_or(0, |held_back| held_back.partitions as u64),
             ),
             ("segments_unserved", self.state.store.segments_unserved() as u64),
             ("segments_corrupt", self.state.store.segments_corrupt() as u64),
-            ("inspections_held_up", u64::from(self.state.store.is_upkeep_held_up())),
+            ("inspections_held_up", u64::from(self.state.store.is_upkeep_stalled())),
             ("partitions_without_leader", self.state.leaderless()),
             ("partitions_under_replicated", self.state.under_replicated()),
-            ("copies_left_sync_total", self.state.copies_left_sync()),
+            ("copies_left_sync_total", self.state.isr_shrinks()),
             ("partitions_catching_up", self.state.catching_up()),
             ("partitions_moving", self.state.moving_here()),
             ("moved_bytes_total", self.state.moved_bytes()),
@@ -289,12 +289,12 @@ impl ShardHost {
         counters
             .chain(heat_counters(self))
             .chain(self.access.connection_counters())
-            .chain(self.access.room_counter())
+            .chain(self.access.shard_limit_counter())
             .chain(self.trace_counters())
             .chain(self.encryption_counters())
             .chain(self.login_counters())
             .chain(self.kafka.disk.counters(self.state.identity.shard))
-            .chain(self.seat_counters())
+            .chain(self.node_connection_counters())
             .chain(self.state.nodes_behind().into_iter().map(counter_of))
             .chain(self.state.level_held_back())
             .chain(rollout::counters(self))

@@ -16,7 +16,7 @@ use ringmain_wire::ids::ShardId;
 
 use super::ShardHost;
 use super::mail::Mail;
-use super::outbox::{Letter, Post};
+use super::outbox::{MailEnvelope, Post};
 use super::requester::Requester;
 use crate::host::components::{Clients, ShardState};
 
@@ -74,7 +74,7 @@ impl Throttling {
     }
 
     /// Handles another shard's usage report.
-    pub(crate) fn handle_post(&mut self, now: Mono, from: ShardId, letter: Letter<Used>) {
+    pub(crate) fn handle_messages(&mut self, now: Mono, from: ShardId, letter: MailEnvelope<Used>) {
         self.post.open(from, letter).into_iter().for_each(|used| self.meters.handle_used(now, used));
     }
 
@@ -206,17 +206,17 @@ impl ShardHost {
     }
 
     /// Reports this shard's usage to the other shards. While one of them accepts no envelopes, usage accumulates.
-    pub(crate) fn poll_quota_post(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+    pub(crate) fn poll_quota_outbox(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         let Throttling { meters, post, .. } = &mut self.throttling;
         if meters.deadline().is_some() && post.is_empty() {
             let shards = if self.life.is_serving() { self.state.identity.shards } else { 0 };
-            for used in meters.poll_untold(now) {
+            for used in meters.poll_unreported(now) {
                 let others = (0..shards).map(ShardId).filter(|&to| to != self.state.identity.shard);
                 others.for_each(|to| post.push(to, used));
             }
         }
         if self.life.is_serving() {
-            for (to, letter) in post.poll_letters() {
+            for (to, letter) in post.poll_envelopes() {
                 effects.push(Effect::Mail { to, mail: Mail::Quotas { letter } });
             }
         }
@@ -232,7 +232,7 @@ impl ShardState {
 
 impl Clients {
     /// Sets the client ID of a connection.
-    pub(crate) fn name_client(&mut self, id: ConnectionId, name: &str) {
-        self.connections.entry(id).and_modify(|connection| connection.standing.name_client(name));
+    pub(crate) fn set_client_id(&mut self, id: ConnectionId, name: &str) {
+        self.connections.entry(id).and_modify(|connection| connection.standing.set_client_id(name));
     }
 }

@@ -24,9 +24,9 @@ const PROBE_EVERY: u32 = 32;
 /// A batch that is unacknowledged for this long leaves the window: its partition is stalled, and the store's own limits apply.
 const STALLED_AFTER: Duration = Duration::from_secs(1);
 /// The fraction of the shard's work from which a partition is bulk.
-const BULK_SHARE: f64 = 1.0 / 16.0;
+const BULK_FRACTION: f64 = 1.0 / 16.0;
 /// The fraction that all bulk partitions must reach together. It bounds the writes that overtake them.
-const BULK_SHARE_TOTAL: f64 = 0.8;
+const BULK_FRACTION_TOTAL: f64 = 0.8;
 /// The minimum work per second of a bulk partition.
 const BULK_RATE_MIN: f64 = (8 << 20) as f64;
 /// Windows stay for this long after the last write to another partition.
@@ -95,15 +95,15 @@ impl BulkWindows {
         let rate = |load: &Load| (load.past.work() + load.fresh.work()) / (load.seconds + seconds);
         let led = || loads.iter().filter(|load| !load.is_sent_on);
         let total: f64 = led().map(rate).sum();
-        let bulk = || led().filter(|load| rate(load) >= BULK_RATE_MIN.max(BULK_SHARE * total));
+        let bulk = || led().filter(|load| rate(load) >= BULK_RATE_MIN.max(BULK_FRACTION * total));
         let appended = batches - core::mem::replace(&mut self.batches_before, batches);
         if appended > whole(bulk().map(|load| load.fresh.batches).sum()) {
             self.neighbour_written = Some(now);
         }
         let has_neighbours = self.neighbour_written.is_some_and(|at| now.since(at) < NEIGHBOUR_TIMEOUT);
         let others = led_work - bulk().map(|load| load.fresh.work()).sum::<f64>();
-        let is_dominant =
-            bulk().map(rate).sum::<f64>() * (1.0 - BULK_SHARE_TOTAL) >= BULK_SHARE_TOTAL * others / seconds;
+        let is_dominant = bulk().map(rate).sum::<f64>() * (1.0 - BULK_FRACTION_TOTAL)
+            >= BULK_FRACTION_TOTAL * others / seconds;
         let mut before = core::mem::take(&mut self.windows);
         for load in bulk().filter(|_| has_neighbours && is_dominant) {
             let known = before.iter().position(|window| window.partition == load.partition);
@@ -207,7 +207,7 @@ mod tests {
     use super::*;
     use crate::hot::keys::Sample;
     use crate::hot::loads::{Batch, Loads};
-    use crate::hot::watch::LOOKED_EVERY;
+    use crate::hot::watch::HOT_SAMPLE_INTERVAL;
 
     const BATCH_BYTES: usize = 60 << 10;
     const STEP: Duration = Duration::from_micros(100);
@@ -224,7 +224,7 @@ mod tests {
         let (mut busy_steps, mut longest, mut neighbours) = (0, 0, 0);
         for interval in 0..80 {
             let mut work = 0.0;
-            for _ in 0..LOOKED_EVERY.as_micros() / STEP.as_micros() {
+            for _ in 0..HOT_SAMPLE_INTERVAL.as_micros() / STEP.as_micros() {
                 now = now + STEP;
                 committed += i64::from(acks.pop_front_if(|due| *due <= now).is_some());
                 windows.handle_progress(now, |_| Some(Offset(committed)));
@@ -243,7 +243,7 @@ mod tests {
                 longest = if interval >= 76 { longest.max(appended - stored) } else { 0 };
             }
             neighbours += 1;
-            let seconds = LOOKED_EVERY.as_secs_f64();
+            let seconds = HOT_SAMPLE_INTERVAL.as_secs_f64();
             windows.update(now, &loads.0, (work, seconds), appended.unsigned_abs() + neighbours);
             loads.fade(now, seconds, work);
         }
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn the_window_grows_with_the_distance_of_followers() {
+    fn window_grows_with_follower_latency() {
         let (busy, longest) = saturate(Duration::from_millis(10));
         assert!(busy > 0.95 && longest <= 210, "{busy} {longest}");
     }

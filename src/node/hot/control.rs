@@ -8,7 +8,7 @@ const ABOVE_USUAL: f64 = 1.25;
 const RISE: f64 = 1.04;
 const FALL: f64 = 0.85;
 /// Throttling ends after this many consecutive samples in which less than `USED_PART` of the allowed rate is used.
-const UNUSED_LOOKS: u8 = 8;
+const UNUSED_SAMPLES_MAX: u8 = 8;
 const USED_PART: f64 = 0.85;
 
 /// The measurements of one sample. Rates are in work per second.
@@ -19,7 +19,7 @@ pub(super) struct Seen {
     /// The rate of all partitions.
     pub(super) all: f64,
     /// Whether the shard served other partitions about as well as without the hot ones.
-    pub(super) is_at_ease: bool,
+    pub(super) is_uncongested: bool,
     /// The maximum number of shards that their producers may be connected to.
     pub(super) senders_max: u32,
 }
@@ -33,7 +33,7 @@ pub(super) struct Control {
     capacity: f64,
     /// The number of shards among which the rate is divided. Inferred from the arriving traffic, since producers may connect to any shard.
     senders: f64,
-    unused_looks: u8,
+    unused_samples: u8,
     /// No sample has been taken since throttling began.
     is_new: bool,
 }
@@ -43,7 +43,7 @@ impl Control {
     pub(super) fn new(capacity: f64, usual: f64, least_part: f64) -> Self {
         let least = (usual * ABOVE_USUAL).max(capacity * least_part);
         let allowed = least.max(capacity * FIRST_PART);
-        Self { allowed, least, capacity, senders: 1.0, unused_looks: 0, is_new: true }
+        Self { allowed, least, capacity, senders: 1.0, unused_samples: 0, is_new: true }
     }
 
     pub(super) fn for_each_shard(self) -> f64 {
@@ -54,20 +54,20 @@ impl Control {
     pub(super) fn next(self, seen: Seen) -> Option<Self> {
         let is_unused = seen.hot < self.allowed * USED_PART;
         // While the rate is divided, low usage may only mean that it is divided among too many shards.
-        let unused_looks = if is_unused && self.senders <= 1.0 { self.unused_looks + 1 } else { 0 };
+        let unused_samples = if is_unused && self.senders <= 1.0 { self.unused_samples + 1 } else { 0 };
         let is_filled_by_others = seen.all - seen.hot > self.capacity / 2.0;
-        if unused_looks >= UNUSED_LOOKS || is_filled_by_others {
+        if unused_samples >= UNUSED_SAMPLES_MAX || is_filled_by_others {
             return None;
         }
         // The first sample includes batches that were already in flight.
         let excess = if self.is_new { 1.0 } else { (seen.hot / self.allowed).max(0.75) };
         let senders = (self.senders * excess).clamp(1.0, f64::from(seen.senders_max));
-        let allowed = match (seen.is_at_ease, is_unused) {
+        let allowed = match (seen.is_uncongested, is_unused) {
             (true, true) => self.allowed,
             (true, false) => self.allowed * RISE,
             (false, _) => (self.allowed * FALL).max(self.least),
         };
-        Some(Self { allowed, senders, unused_looks, is_new: false, ..self })
+        Some(Self { allowed, senders, unused_samples, is_new: false, ..self })
     }
 }
 
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     fn after(control: Control, hot: f64) -> Option<Control> {
-        control.next(Seen { hot, all: hot, is_at_ease: false, senders_max: 16 })
+        control.next(Seen { hot, all: hot, is_uncongested: false, senders_max: 16 })
     }
 
     #[test]
@@ -93,6 +93,6 @@ mod tests {
         }
         let looks = core::iter::successors(Some(control), |&control| after(control, 10.0));
         let undivided = looks.filter(|control| control.for_each_shard() >= 100.0).count();
-        assert_eq!(undivided, usize::from(UNUSED_LOOKS));
+        assert_eq!(undivided, usize::from(UNUSED_SAMPLES_MAX));
     }
 }

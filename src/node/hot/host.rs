@@ -14,13 +14,13 @@ use super::bulk::BulkWindows;
 use super::loads::{Batch, Load};
 use super::peers::{Peers, told};
 use super::throttle::{Pacing, ThrottleRate};
-use super::watch::{Backlog, LOOKED_EVERY, Watch};
+use super::watch::{Backlog, HOT_SAMPLE_INTERVAL, Watch};
 use super::{thousandths, whole};
 use crate::host::ShardHost;
 use crate::peer::{Kind, Peer, PeerFrame, encode};
 
 /// The fraction of the shard's work, in thousandths, from which a partition is reported even if it is not hot.
-const SHARE_TOLD: u16 = 100;
+const REPORTED_FRACTION_MIN: u16 = 100;
 /// Minimum interval between two log lines about a hot partition.
 const LOGGED_EVERY: Duration = Duration::from_secs(60);
 
@@ -34,7 +34,7 @@ pub(crate) struct Hot {
     /// The throttle rate as of the last sample.
     pace: Option<ThrottleRate>,
     /// As of the last sample, how many requests had waited for capacity, and for how long any had.
-    waits_for_room: (u64, Duration),
+    capacity_waits: (u64, Duration),
     logged: Option<Mono>,
     pushed_back: u64,
     waited: Duration,
@@ -49,7 +49,7 @@ impl Hot {
             pacing: Pacing::default(),
             peers: Peers::default(),
             pace: None,
-            waits_for_room: (0, Duration::ZERO),
+            capacity_waits: (0, Duration::ZERO),
             logged: None,
             pushed_back: 0,
             waited: Duration::ZERO,
@@ -103,11 +103,11 @@ pub(crate) fn note_written(
         host.hot.windows.handle_append(now, partition, appended.end(), bytes);
     }
     let batch = Batch { records, bytes, is_sent_on: false };
-    host.hot.watch.handle_batch(now, partition, batch, host.data.record_judge.sample(), ahead);
+    host.hot.watch.handle_batch(now, partition, batch, host.data.record_validator.sample(), ahead);
 }
 
 /// Records that the most recently validated batch was forwarded to its leader, behind `unanswered` unacknowledged bytes.
-pub(crate) fn note_sent_on(
+pub(crate) fn note_forwarded(
     host: &mut ShardHost,
     now: Mono,
     partition: PartitionId,
@@ -117,7 +117,7 @@ pub(crate) fn note_sent_on(
 ) {
     let (batch, ahead) =
         (Batch { records, bytes, is_sent_on: true }, Backlog { unwritten: 0, uncommitted: unanswered });
-    host.hot.watch.handle_batch(now, partition, batch, host.data.record_judge.sample(), ahead);
+    host.hot.watch.handle_batch(now, partition, batch, host.data.record_validator.sample(), ahead);
 }
 
 /// Handles a batch from another node: if its partition is throttled, sends that node the throttle rate.
@@ -171,9 +171,9 @@ pub(crate) fn poll_heat(host: &mut ShardHost, now: Mono) {
         return;
     }
     let (waits, waited) = (host.data.congestion.waits(), host.data.congestion.waited(now));
-    let (waits_before, waited_before) = core::mem::replace(&mut hot.waits_for_room, (waits, waited));
+    let (waits_before, waited_before) = core::mem::replace(&mut hot.capacity_waits, (waits, waited));
     // Any burst fills a window; only one that is full for most of the time shows an overload.
-    let is_brief = hot.windows.is_active() && waited - waited_before < LOOKED_EVERY / 2;
+    let is_brief = hot.windows.is_active() && waited - waited_before < HOT_SAMPLE_INTERVAL / 2;
     if waits > waits_before && !is_brief {
         hot.watch.handle_no_room();
     }
@@ -217,15 +217,17 @@ fn log_heat(host: &mut ShardHost, now: Mono) {
 }
 
 /// Returns this shard's busiest partitions, with their keys.
-pub(crate) fn heat_here(host: &ShardHost) -> ShardHeat {
-    let (now, watch) = watch_by_now(host);
+pub(crate) fn local_heat(host: &ShardHost) -> ShardHeat {
+    let (now, watch) = current_watch(host);
     let is_pushed_back = watch.pace().is_some();
     let tell = |load: &Load| {
         let share = thousandths(load.past.work(), load.all_work);
         let a_second = |count: f64| whole(count / load.seconds);
         // A forwarded partition that keeps up is reported by its leader.
-        let is_busy =
-            !load.is_sent_on && load.seconds > 0.0 && share >= SHARE_TOLD && a_second(load.past.records) > 0;
+        let is_busy = !load.is_sent_on
+            && load.seconds > 0.0
+            && share >= REPORTED_FRACTION_MIN
+            && a_second(load.past.records) > 0;
         let topic = host.state.catalog.topic_of(load.partition).filter(|_| is_busy || load.heat.is_some())?;
         Some(BusyPartition {
             topic: topic.name.clone(),
@@ -249,7 +251,7 @@ pub(crate) fn heat_here(host: &ShardHost) -> ShardHeat {
 
 pub(crate) fn heat_counters(host: &ShardHost) -> [Counter; 3] {
     let counters = [
-        ("partitions_hot", watch_by_now(host).1.hot().count() as u64),
+        ("partitions_hot", current_watch(host).1.hot().count() as u64),
         ("pushed_back_total", host.hot.pushed_back),
         ("pushed_back_ms", u64::try_from(host.hot.waited.as_millis()).unwrap_or(u64::MAX)),
     ];
@@ -257,7 +259,7 @@ pub(crate) fn heat_counters(host: &ShardHost) -> [Counter; 3] {
 }
 
 /// Returns the current time and an up-to-date copy of the watch. The query may have woken an idle shard whose last sample is old.
-fn watch_by_now(host: &ShardHost) -> (Mono, Watch) {
+fn current_watch(host: &ShardHost) -> (Mono, Watch) {
     let (now, mut watch) = (host.stages.event_began(), host.hot.watch.clone());
     if watch.is_due(now) {
         watch.look(now);

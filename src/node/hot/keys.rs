@@ -13,7 +13,7 @@ const COUNTED_MAX: usize = 12;
 /// Maximum number of keys reported.
 const REPORTED_KEYS_MAX: usize = 5;
 /// Keys with a smaller fraction of the work are not reported, because they may be tracked by chance.
-const TOLD_SHARE_MIN: f64 = 0.05;
+const REPORTED_KEY_FRACTION_MIN: f64 = 0.05;
 /// The minimum number of samples for a meaningful report.
 const SAMPLES_MIN: f64 = 20.0;
 
@@ -147,12 +147,13 @@ impl FrequentKeys {
         if self.samples < SAMPLES_MIN {
             return Vec::new();
         }
-        let is_told = |counted: &&Counted| counted.work >= TOLD_SHARE_MIN * self.work;
-        let told = self.counted[..self.used].iter().filter(is_told).map(|Counted { key, work, .. }| {
-            let length = key.mark.map_or(0, |(length, _)| length);
-            let head = key.mark.map(|_| key.head[..HEAD_BYTES.min(length as usize)].to_vec());
-            FrequentKey { head, length, share: thousandths(*work, self.work) }
-        });
+        let is_reported = |counted: &&Counted| counted.work >= REPORTED_KEY_FRACTION_MIN * self.work;
+        let told =
+            self.counted[..self.used].iter().filter(is_reported).map(|Counted { key, work, .. }| {
+                let length = key.mark.map_or(0, |(length, _)| length);
+                let head = key.mark.map(|_| key.head[..HEAD_BYTES.min(length as usize)].to_vec());
+                FrequentKey { head, length, share: thousandths(*work, self.work) }
+            });
         let mut told: Vec<FrequentKey> = told.collect();
         told.sort_by_key(|key| core::cmp::Reverse(key.share));
         told.truncate(REPORTED_KEYS_MAX);
@@ -213,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn long_keys_are_cut_and_told_apart_and_an_empty_key_is_one() {
+    fn long_keys_are_truncated_but_distinguished_and_the_empty_key_counts() {
         let long = |last: u8| Some([&[b'k'; 99][..], &[last]].concat());
         let found =
             told(400, 1, |number| [long(0), long(1), None, Some(Vec::new())][number as usize % 4].clone());

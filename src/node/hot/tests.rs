@@ -19,7 +19,7 @@ use super::keys::Sample;
 use super::loads::Batch;
 use super::peers::{self, Peers};
 use super::throttle::{Pacing, ThrottleRate};
-use super::watch::{Backlog, LOOKED_EVERY, Limit, Watch};
+use super::watch::{Backlog, HOT_SAMPLE_INTERVAL, Limit, Watch};
 use super::work_of;
 use crate::host::testing::{TestNode, request};
 use crate::peer::Peer;
@@ -71,14 +71,14 @@ impl Shard {
             let pace = self.watch.pace();
             let allowed = |(index, &batches): (u32, &u32)| match pace {
                 Some(pace) if pace.partitions.contains(&Some(partition(index))) => {
-                    let work = self.senders * pace.work_per_second * LOOKED_EVERY.as_secs_f64();
+                    let work = self.senders * pace.work_per_second * HOT_SAMPLE_INTERVAL.as_secs_f64();
                     batches.min(u32::try_from(super::whole(work) / work_of(BATCH_BYTES)).unwrap())
                 }
                 _ => batches,
             };
             let allowed: Vec<u32> = (0..).zip(offered).map(allowed).collect();
             let room = CAPACITY - self.other_work;
-            self.watch.handle_work(LOOKED_EVERY / CAPACITY * self.other_work);
+            self.watch.handle_work(HOT_SAMPLE_INTERVAL / CAPACITY * self.other_work);
             let all = allowed.iter().sum::<u32>().max(room);
             let done: Vec<u32> = allowed.iter().map(|batches| (batches * room).div_ceil(all)).collect();
             for (index, &batches) in (0..).zip(&done) {
@@ -94,10 +94,10 @@ impl Shard {
                         &Sample::default(),
                         self.ahead[usize::from(index > 0)],
                     );
-                    self.watch.handle_work(LOOKED_EVERY / CAPACITY);
+                    self.watch.handle_work(HOT_SAMPLE_INTERVAL / CAPACITY);
                 }
             }
-            self.now = self.now + LOOKED_EVERY;
+            self.now = self.now + HOT_SAMPLE_INTERVAL;
             self.watch.look(self.now);
             first = done[0];
         }
@@ -120,7 +120,7 @@ fn a_partition_is_hot_after_a_second_and_keeps_the_whole_shard_while_it_is_alone
 }
 
 #[test]
-fn beside_others_it_gets_a_quarter_of_the_shard_however_many_shards_its_producers_came_to() {
+fn hot_partition_with_neighbours_gets_a_quarter_of_the_shard_for_any_number_of_sending_shards() {
     for senders in [1.0, 2.0, 4.0] {
         let mut shard = Shard { senders, ..Shard::new() };
         shard.run(60, &[1_000, 2]);
@@ -144,16 +144,16 @@ fn throttling_ends_when_the_spike_ends_or_neighbours_leave_or_saturate_the_shard
 }
 
 #[test]
-fn a_spike_takes_nothing_from_what_a_partition_usually_gets_even_on_a_shard_that_is_never_at_ease() {
+fn spike_does_not_reduce_the_usual_rate_even_on_an_always_busy_shard() {
     for other_work in [0, 160, 220] {
         let mut shard = Shard { other_work, ..Shard::new() };
         let usual = (CAPACITY - other_work) * 11 / 20;
         shard.run(80, &[usual, 2]);
         assert_eq!(shard.watch.pace(), None);
-        let in_rush = shard.run(40, &[1_000, 2]);
+        let in_spike = shard.run(40, &[1_000, 2]);
         assert!(
-            shard.watch.pace().is_some() && in_rush > usual * 6 / 5,
-            "{other_work}: {in_rush} of {usual}"
+            shard.watch.pace().is_some() && in_spike > usual * 6 / 5,
+            "{other_work}: {in_spike} of {usual}"
         );
         assert_eq!((shard.run(20, &[usual, 2]), shard.hot()), (usual, vec![]), "{other_work}");
     }
@@ -175,14 +175,14 @@ fn no_throttling_if_load_is_even_or_shard_keeps_up_or_it_is_disabled() {
 fn a_trickle_is_not_blamed_for_a_shard_that_is_busy_with_something_else() {
     let mut shard = Shard::new();
     for _ in 0..40 {
-        shard.watch.handle_work(LOOKED_EVERY);
+        shard.watch.handle_work(HOT_SAMPLE_INTERVAL);
         shard.run(1, &[20, 1]);
     }
     assert!(shard.hot().is_empty());
 }
 
 #[test]
-fn beside_a_queue_that_stays_it_gets_what_was_set() {
+fn hot_partition_gets_the_configured_fraction_when_a_queue_persists() {
     for (percent, batches) in [(5, 14), (50, 140)] {
         let mut shard = Shard { ahead: [Backlog { unwritten: 1 << 20, uncommitted: 0 }; 2], ..Shard::new() };
         shard.watch.hot_share = Some(percent);
@@ -192,7 +192,7 @@ fn beside_a_queue_that_stays_it_gets_what_was_set() {
 }
 
 #[test]
-fn large_batches_that_only_others_have_to_wait_for_get_what_was_set_and_no_more() {
+fn large_batches_that_only_delay_others_get_exactly_the_configured_fraction() {
     for percent in [5, 60] {
         // Theirs is less than a hundredth of the work.
         let mut shard = Shard { bytes: [BATCH_BYTES, 100], ..Shard::new() };
@@ -301,7 +301,7 @@ fn limits(shard: &Shard) -> Vec<(u32, Limit)> {
 }
 
 #[test]
-fn what_is_sent_on_is_hot_when_it_takes_the_processor_and_is_judged_anew_with_another_leader() {
+fn forwarded_load_is_hot_when_cpu_bound_and_reevaluated_on_leader_change() {
     let mut shard = Shard { is_sent_on: [true, false], ..Shard::new() };
     // That a trickle waits for the disk does not hide it.
     shard.ahead[1].unwritten = 4 << 20;
@@ -314,7 +314,7 @@ fn what_is_sent_on_is_hot_when_it_takes_the_processor_and_is_judged_anew_with_an
 }
 
 #[test]
-fn a_long_way_to_the_leader_makes_nothing_hot() {
+fn high_latency_to_the_leader_makes_nothing_hot() {
     let mut shard = Shard { is_sent_on: [true, false], ..Shard::new() };
     shard.ahead[0].uncommitted = 16 << 20;
     shard.run(20, &[CAPACITY / 4, CAPACITY / 5]);
@@ -322,7 +322,7 @@ fn a_long_way_to_the_leader_makes_nothing_hot() {
 }
 
 #[test]
-fn what_is_sent_on_is_no_reason_no_excuse_and_no_neighbour_for_a_disk_that_is_behind() {
+fn forwarded_load_is_ignored_when_the_disk_is_the_bottleneck() {
     let mut shard = Shard { is_sent_on: [false, true], ..Shard::new() };
     shard.ahead[0].unwritten = 4 << 20;
     shard.run(20, &[CAPACITY / 4, CAPACITY / 3]);
@@ -412,8 +412,8 @@ fn overload(node: &mut TestNode) {
         }
         (0..6).for_each(|_| node.send(buyer, &orders));
         assert_eq!(acknowledged(node, buyer), 1_200);
-        node.shard_mut(0).handle_work(LOOKED_EVERY);
-        node.pass(LOOKED_EVERY);
+        node.shard_mut(0).handle_work(HOT_SAMPLE_INTERVAL);
+        node.pass(HOT_SAMPLE_INTERVAL);
         node.send(other, &trickle);
     }
     panic!("nobody is pushed back");
@@ -439,7 +439,7 @@ fn producers_of_a_hot_partition_wait_on_every_shard_and_lose_nothing_and_others_
 }
 
 #[test]
-fn keys_are_told_to_who_may_read_the_topic_and_partitions_to_who_may_see_it() {
+fn hot_keys_need_read_permission_and_hot_partitions_need_describe() {
     let mut node = node();
     overload(&mut node);
     let busy = told(&mut node).remove(0);
@@ -457,7 +457,7 @@ fn keys_are_told_to_who_may_read_the_topic_and_partitions_to_who_may_see_it() {
 }
 
 #[test]
-fn a_shard_that_has_slept_since_tells_of_no_heat() {
+fn shard_that_has_been_idle_reports_no_hot_partitions() {
     let mut node = node();
     overload(&mut node);
     let (buyer, order) = (greet(&mut node, 0), produce(&node, ORDERS, 10));
@@ -472,7 +472,7 @@ fn burst(mut node: TestNode, shard: usize, has_neighbour: bool) -> (usize, u64) 
     let (loader, other) = (greet(&mut node, shard), greet(&mut node, shard));
     let (order, trickle) = (produce(&node, ORDERS, BATCH_BYTES), produce(&node, OTHERS, 10));
     for _ in 0..3 {
-        node.pass(LOOKED_EVERY);
+        node.pass(HOT_SAMPLE_INTERVAL);
         node.send(loader, &order.repeat(80));
         assert_eq!(acknowledged(&mut node, loader), 80);
         if has_neighbour {

@@ -15,7 +15,7 @@ use crate::peer::Peer;
 pub(super) const HOT_MAX: usize = 2;
 /// A connection waits each time it has sent this much work, because small requests are cheaper in bursts. If there are too many connections
 /// for that, it waits after each request.
-const TURN_WORK: u64 = 64 << 10;
+const WORK_PER_WAIT: u64 = 64 << 10;
 /// The longest single wait: the connection may carry heartbeats, and the client's requests time out.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 /// A throttle rate expires after this time unless it is renewed.
@@ -95,7 +95,7 @@ impl Pacing {
         let lanes = self.lanes.iter_mut().filter(|lane| lane.pace.holds(partition));
         let Some(owed) = lanes.map(|lane| lane.charge(now, work)).max() else { return Duration::ZERO };
         *sent += work;
-        if *sent < TURN_WORK && owed < WAIT_MAX {
+        if *sent < WORK_PER_WAIT && owed < WAIT_MAX {
             return Duration::ZERO;
         }
         *sent = 0;

@@ -15,7 +15,7 @@ use super::throttle::{HOT_MAX, ThrottleRate};
 use super::work_of;
 
 /// The sampling interval.
-pub(super) const LOOKED_EVERY: Duration = Duration::from_millis(250);
+pub(super) const HOT_SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 /// This many suspicious samples make a partition hot, and twice as many others cool it down.
 const SUSPICION_HOT: u8 = 4;
 const SUSPICION_MAX: u8 = 2 * SUSPICION_HOT;
@@ -24,22 +24,22 @@ const SUSPICION_MAX: u8 = 2 * SUSPICION_HOT;
 /// waits for its disk in between.
 const BUSY: f64 = 0.95;
 const BUSY_IN_QUEUE: f64 = 0.6;
-/// The loop is uncongested while its utilization is at most this much above its level before the spike, and below `BUSY_AT_EASE_MAX`.
-const BUSY_MORE_AT_EASE: f64 = 0.25;
-const BUSY_AT_EASE_MAX: f64 = 0.8;
+/// The loop is uncongested while its utilization is at most this much above its level before the spike, and below `UNCONGESTED_BUSY_MAX`.
+const UNCONGESTED_BUSY_MARGIN: f64 = 0.25;
+const UNCONGESTED_BUSY_MAX: f64 = 0.8;
 /// The backlog that most batches find on an overloaded shard, and the one that few find on an uncongested shard.
 const BACKLOG: Backlog = Backlog { unwritten: 2 << 20, uncommitted: 4 << 20 };
-const BACKLOG_AT_EASE: Backlog = Backlog { unwritten: 64 << 10, uncommitted: 256 << 10 };
+const UNCONGESTED_BACKLOG: Backlog = Backlog { unwritten: 64 << 10, uncommitted: 256 << 10 };
 
-/// "Few" is this fraction, plus `BEHIND_OF_USUAL` times the fraction of other partitions' batches that found such a backlog before the
+/// "Few" is this fraction, plus `USUAL_QUEUED_FACTOR` times the fraction of other partitions' batches that found such a backlog before the
 /// spike.
-const BEHIND_AT_EASE: f64 = 0.01;
-const BEHIND_OF_USUAL: f64 = 1.5;
+const UNCONGESTED_QUEUED_FRACTION: f64 = 0.01;
+const USUAL_QUEUED_FACTOR: f64 = 1.5;
 
 /// Less work per second never counts as the cause of an overload: 16 MiB, or 4,000 small batches.
 const WORK_MIN: f64 = (16 << 20) as f64;
 /// One or two partitions are the cause if together they make this fraction of the work, and each more than a third.
-const SHARE_HOT: f64 = 0.8;
+const HOT_WORK_FRACTION: f64 = 0.8;
 /// A throttled partition stays hot while it makes this fraction of the work.
 const THROTTLED_WORK_FRACTION: f64 = 0.125;
 
@@ -91,7 +91,7 @@ struct Span {
     work: u64,
     /// The part of `work` that was not forwarded.
     led: u64,
-    /// The `led` work that found more than [`BACKLOG`] ahead of it; `behind_any` is all work that found more than [`BACKLOG_AT_EASE`].
+    /// The `led` work that found more than [`BACKLOG`] ahead of it; `behind_any` is all work that found more than [`UNCONGESTED_BACKLOG`].
     behind_disk: u64,
     behind_replicas: u64,
     behind_any: u64,
@@ -99,7 +99,7 @@ struct Span {
     batches: u64,
     batches_behind: u64,
     /// Producers had to wait for capacity in memory or in the log.
-    lacked_room: bool,
+    lacked_capacity: bool,
     /// The sum of the backlogs that the batches of locally led partitions found.
     ahead: Backlog,
 }
@@ -154,7 +154,7 @@ impl Watch {
 
     /// Records that a producer had to wait for capacity.
     pub(super) fn handle_no_room(&mut self) {
-        self.span.lacked_room = true;
+        self.span.lacked_capacity = true;
     }
 
     /// Records an accepted batch.
@@ -179,7 +179,7 @@ impl Watch {
             span.behind_disk += if disk { work } else { 0 };
             span.behind_replicas += if copies { work } else { 0 };
         }
-        let is_behind = above(BACKLOG_AT_EASE) != (false, false);
+        let is_behind = above(UNCONGESTED_BACKLOG) != (false, false);
         span.behind_any += if is_behind { work } else { 0 };
         span.batches += 1;
         span.batches_behind += u64::from(is_behind);
@@ -192,7 +192,7 @@ impl Watch {
     }
 
     pub(super) fn is_due(&self, now: Mono) -> bool {
-        now.since(self.looked) >= LOOKED_EVERY
+        now.since(self.looked) >= HOT_SAMPLE_INTERVAL
     }
 
     /// Takes a sample: evaluates the measurements since the last one.
@@ -207,7 +207,7 @@ impl Watch {
             (Limit::Disk, span.behind_disk * 2 > span.led),
             (Limit::Copies, span.behind_replicas * 2 > span.led),
             (Limit::Processor, lacks_time),
-            (waited_for, span.lacked_room),
+            (waited_for, span.lacked_capacity),
         ];
         let is_heavy = |load: &Load, limit: Limit| {
             limit.concerns(load) && load.fresh.work() > (span.work_at(limit) / 3.0).max(WORK_MIN * seconds)
@@ -216,11 +216,11 @@ impl Watch {
         let reached = limits.into_iter().filter(|&(_, is_reached)| is_reached).find_map(|(limit, _)| {
             let heavy = self.loads.0.iter().filter(|load| is_heavy(load, limit));
             let heavy: f64 = heavy.map(|load| load.fresh.work()).sum();
-            (heavy > 0.0 && heavy >= SHARE_HOT * span.work_at(limit)).then_some((limit, heavy))
+            (heavy > 0.0 && heavy >= HOT_WORK_FRACTION * span.work_at(limit)).then_some((limit, heavy))
         });
         let limit = reached.map(|(limit, _)| limit);
         // A shard that was asleep has missed samples.
-        let samples = u8::try_from(since.as_millis() / LOOKED_EVERY.as_millis()).unwrap_or(u8::MAX);
+        let samples = u8::try_from(since.as_millis() / HOT_SAMPLE_INTERVAL.as_millis()).unwrap_or(u8::MAX);
         let mut hot = self.hot().count();
         for load in &mut self.loads.0 {
             let held_at = load.heat.filter(|_| self.control.is_some() && samples < SUSPICION_MAX);
@@ -252,13 +252,17 @@ impl Watch {
             self.usual_behind += behind.map_or(0.0, |behind| behind - self.usual_behind) * weight;
         }
         let hot_work: f64 = self.hot().map(|load| load.fresh.work()).sum();
-        let has_time = busy < (self.usual_busy + BUSY_MORE_AT_EASE).min(BUSY_AT_EASE_MAX);
-        let behind_max = BEHIND_AT_EASE + BEHIND_OF_USUAL * self.usual_behind;
+        let has_time = busy < (self.usual_busy + UNCONGESTED_BUSY_MARGIN).min(UNCONGESTED_BUSY_MAX);
+        let behind_max = UNCONGESTED_QUEUED_FRACTION + USUAL_QUEUED_FACTOR * self.usual_behind;
         let has_no_queue = span.behind_any as f64 <= behind_max * work && behind.unwrap_or(0.0) <= behind_max;
-        let is_at_ease = has_time && has_no_queue && !span.lacked_room;
+        let is_uncongested = has_time && has_no_queue && !span.lacked_capacity;
         let all = self.limits().map(|limit| span.work_at(limit)).fold(0.0, f64::max);
-        let seen =
-            Seen { hot: hot_work / seconds, all: all / seconds, is_at_ease, senders_max: self.senders_max };
+        let seen = Seen {
+            hot: hot_work / seconds,
+            all: all / seconds,
+            is_uncongested,
+            senders_max: self.senders_max,
+        };
         self.loads.fade(now, seconds, work);
         self.steer(seen, limit.is_some());
     }

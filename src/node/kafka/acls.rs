@@ -47,7 +47,7 @@ const SCANNED_PER_STEP: usize = 8;
 const ENCODED_PER_STEP: usize = 4;
 
 /// Maximum number of ACL comparisons for all filters of one request: enough for ten filters over the maximum number of ACLs.
-const LOOKS_MAX: usize = 1_000_000;
+const STALLED_CHECKS_MAX: usize = 1_000_000;
 /// Maximum number of ACLs that one request deletes.
 const DELETED_MAX: usize = 10_000;
 
@@ -74,7 +74,7 @@ pub(super) fn kafka_describe_acls(
         operation: request.operation,
         permission_type: request.permission_type,
     };
-    let filter = if host.authorizer().judge().is_without_logins() {
+    let filter = if host.authorizer().judge().is_authentication_off() {
         Err(Refused::new(KafkaError::SecurityDisabled, "No Authorizer is configured on the broker"))
     } else {
         read_filter(&filter)
@@ -98,7 +98,7 @@ pub(super) fn kafka_create_acls(
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: CreateAclsRequest<'_> = asked.decode()?;
-    let is_off = host.authorizer().judge().is_without_logins();
+    let is_off = host.authorizer().judge().is_authentication_off();
     let read = |creation| if is_off { Err(no_security()) } else { read_creation(creation) };
     let (mut creating, mut add) = (Vec::new(), Vec::new());
     for wanted in request.creations.iter().map(read) {
@@ -114,7 +114,7 @@ pub(super) fn kafka_create_acls(
     let commands = commands.map(|add| AlterAcls { add: add.to_vec(), ..AlterAcls::default() });
     let commands = commands.map(Command::AlterAcls).collect();
     let form = asked.keep(Kept::CreateAcls(Creating(creating)));
-    Ok(host.ask_controller(asked.from, form, commands, effects))
+    Ok(host.submit_to_controller(asked.from, form, commands, effects))
 }
 
 pub(super) fn kafka_delete_acls(
@@ -123,9 +123,9 @@ pub(super) fn kafka_delete_acls(
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: DeleteAclsRequest<'_> = asked.decode()?;
-    let is_off = host.authorizer().judge().is_without_logins();
-    let a_look = host.state.catalog.permissions().count();
-    let mut left = Left { looks: LOOKS_MAX, a_look, deletions: DELETED_MAX };
+    let is_off = host.authorizer().judge().is_authentication_off();
+    let scan_cost = host.state.catalog.permissions().count();
+    let mut left = Left { looks: STALLED_CHECKS_MAX, scan_cost, deletions: DELETED_MAX };
     let find =
         |filter| if is_off { Err(no_security()) } else { acls_to_delete(&host.state, filter, &mut left) };
     let deleting = Deleting(request.filters.iter().map(find).collect());
@@ -136,7 +136,7 @@ pub(super) fn kafka_delete_acls(
     let commands = commands.map(|remove| AlterAcls { remove: remove.to_vec(), ..AlterAcls::default() });
     let commands = commands.map(Command::AlterAcls).collect();
     let form = asked.keep(Kept::DeleteAcls(deleting));
-    Ok(host.ask_controller(asked.from, form, commands, effects))
+    Ok(host.submit_to_controller(asked.from, form, commands, effects))
 }
 
 fn acls_to_delete(
@@ -149,7 +149,7 @@ fn acls_to_delete(
     let found: Vec<Acl> = if let Some(acl) = filter.exact() {
         Some(acl).filter(|acl| permissions.has(acl)).into_iter().collect()
     } else {
-        left.looks = left.looks.checked_sub(left.a_look).ok_or_else(|| {
+        left.looks = left.looks.checked_sub(left.scan_cost).ok_or_else(|| {
             Refused::new(KafkaError::InvalidRequest, "Too many filters in a single request.")
         })?;
         permissions.iter().filter(|acl| filter.matches(acl)).take(left.deletions + 1).cloned().collect()
@@ -165,7 +165,7 @@ fn acls_to_delete(
 struct Left {
     looks: usize,
     /// The cost of a filter that is not exact.
-    a_look: usize,
+    scan_cost: usize,
     deletions: usize,
 }
 
@@ -380,7 +380,7 @@ impl AclListBuilder {
 impl LongList for AclListBuilder {
     type Answer<'a> = DescribeAclsResponse<'a>;
 
-    fn tell_next(&mut self, host: &ShardHost, written: &mut Written, left: &mut Allowance) -> bool {
+    fn encode_next(&mut self, host: &ShardHost, written: &mut Written, left: &mut Allowance) -> bool {
         if !self.has_looked {
             left.spend(SCAN_BATCH_SIZE / SCANNED_PER_STEP);
             self.look_on(&host.state);

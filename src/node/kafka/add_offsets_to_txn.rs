@@ -7,7 +7,7 @@ use ringmain_wire::kafka::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffset
 use super::form::Kept;
 use super::groups::refuse_group;
 use super::respond;
-use super::transactions::kafka_ask_transaction;
+use super::transactions::kafka_forward_to_transaction;
 use super::transactions::may_transact;
 use super::transactions::{ID_DENIED, incarnation};
 use super::{Asked, Closing};
@@ -37,5 +37,5 @@ pub(super) fn kafka_add_offsets_to_txn(
     }
     let question =
         host.address_group(Reach::Node, (id, incarnation(producer_id, producer_epoch)), group_id, false);
-    Ok(kafka_ask_transaction(host, asked, Kept::AddOffsets, question))
+    Ok(kafka_forward_to_transaction(host, asked, Kept::AddOffsets, question))
 }

@@ -7,13 +7,13 @@ use ringmain_wire::kafka::add_partitions_to_txn::{
     AddPartitionsToTxnTopicResult,
 };
 use ringmain_wire::native::transactions::TransactionTopic;
-use ringmain_wire::peer::TransactionWish as Wish;
+use ringmain_wire::peer::TransactionalIdAction as Wish;
 
 use super::form::Kept;
 use super::respond;
 use super::topics::requested_topic;
 use super::topics::{PartRefused, Topic, Topics};
-use super::transactions::kafka_ask_transaction;
+use super::transactions::kafka_forward_to_transaction;
 use super::transactions::may_transact;
 use super::transactions::{ID_DENIED, incarnation};
 use super::{Asked, Closing};
@@ -61,7 +61,7 @@ pub(super) fn kafka_add_partitions_to_txn(
         only_checks: false,
     };
     let question = host.address(Reach::Node, id, wish);
-    Ok(kafka_ask_transaction(host, asked, Kept::AddPartitions(topics), question))
+    Ok(kafka_forward_to_transaction(host, asked, Kept::AddPartitions(topics), question))
 }
 
 impl Topics {

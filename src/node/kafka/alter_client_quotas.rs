@@ -54,7 +54,7 @@ pub(super) fn kafka_alter_quotas(
             .push((named(entry), refused.map(|problem| Refused::new(KafkaError::InvalidRequest, problem))));
     }
     let form = asked.keep(Kept::AlterQuotas(Changing(changing)));
-    Ok(host.ask_controller(asked.from, form, commands, effects))
+    Ok(host.submit_to_controller(asked.from, form, commands, effects))
 }
 
 impl Changing {

@@ -26,7 +26,7 @@ pub(super) fn kafka_alter_configs(
         .refused_as(|refused| unless_known_elsewhere(&host.state, refused));
     let commands = changing.commands();
     let form = asked.keep(Kept::AlterConfigs(changing));
-    Ok(host.ask_controller(asked.from, form, commands, effects))
+    Ok(host.submit_to_controller(asked.from, form, commands, effects))
 }
 
 fn wanted<'a>(resource: &AlterConfigsResource<'a>) -> Wanted<'a> {

@@ -60,7 +60,7 @@ pub(super) fn kafka_alter_partition_reassignments(
     };
     let commands = moves.chunks(MOVES_MAX).map(command).collect();
     let form = asked.keep(Kept::Reassign(Reassigning { allows_factor_change, topics }));
-    Ok(host.ask_controller(asked.from, form, commands, effects))
+    Ok(host.submit_to_controller(asked.from, form, commands, effects))
 }
 
 fn move_wanted(

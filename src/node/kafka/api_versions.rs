@@ -72,8 +72,8 @@ pub(super) fn kafka_api_versions(
     };
     // A fenced node may be about to learn that its cluster has authentication.
     let has_logins =
-        context.access.login_desk.logins.demand != Demand::Off || context.authorizer().is_fenced();
-    let rows = ROWS.iter().filter(|row| has_logins || !sasl::is_of_logins(row.api));
+        context.access.login_manager.logins.demand != Demand::Off || context.authorizer().is_fenced();
+    let rows = ROWS.iter().filter(|row| has_logins || !sasl::is_sasl_api(row.api));
     // Transactions are enabled once all nodes support them. Clients use the features with the highest epoch that any node reports.
     let has_transactions = context.state.has_transactions();
     context
@@ -145,7 +145,7 @@ mod tests {
     };
 
     #[test]
-    fn every_version_is_answered_with_what_is_served() {
+    fn every_version_returns_the_supported_apis() {
         for version in 0..=5 {
             let answer = Client::new(1).ask_shard(0, version, &CLIENT);
             let response: ApiVersionsResponse<'_> = answer.read();
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_of_the_future_is_told_which_there_are_in_the_oldest_form() {
+    fn unknown_future_version_gets_the_supported_versions_in_the_oldest_format() {
         let mut client = Client::new(1);
         let connection = client.connection(0);
         let mut frame = CLIENT.encode(7, "test", 5).into_bytes().to_vec();
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn who_means_another_cluster_or_node_begins_anew() {
+    fn client_expecting_another_cluster_or_node_must_rebootstrap() {
         let mut client = Client::new(1);
         let cluster_id = kafka_cluster_id(&client.node.shard(0).state);
         let mut code = |cluster_id, node_id, client_software_name| {

@@ -73,23 +73,28 @@ fn broker_at(state: &ShardState, node: NodeId, (host, port): (&str, u16)) -> Bro
         id: broker_id(node),
         host: Cow::Owned(host.to_owned()),
         port: port.into(),
-        rack: told_rack(state, node),
+        rack: advertised_rack(state, node),
     }
 }
 
-fn told_rack(state: &ShardState, node: NodeId) -> Option<Cow<'static, str>> {
+fn advertised_rack(state: &ShardState, node: NodeId) -> Option<Cow<'static, str>> {
     state.rack_of(node).map(|rack| Cow::Owned(rack.to_owned()))
 }
 
 /// Returns this broker as advertised to the client of a connection.
 pub(super) fn this_broker(state: &ShardState, kafka: &KafkaSettings, from: &Requester) -> Broker {
-    let (host, port) = kafka.told_at(from.listener);
+    let (host, port) = kafka.advertised_endpoint(from.listener);
     let host = match (host, from.dialled()) {
         (Some(host), _) => host.to_owned().into(),
         (None, Some(address)) => address.to_string().into(),
         (None, None) => Cow::Borrowed("localhost"),
     };
-    Broker { id: kafka_node_id(state), host, port: port.into(), rack: told_rack(state, state.identity.node) }
+    Broker {
+        id: kafka_node_id(state),
+        host,
+        port: port.into(),
+        rack: advertised_rack(state, state.identity.node),
+    }
 }
 
 /// Returns all brokers that the client of a connection can reach, including this one.
@@ -104,7 +109,7 @@ pub(super) fn brokers(state: &ShardState, kafka: &KafkaSettings, from: &Requeste
 /// `None` otherwise, or if it has never heard of any.
 ///
 /// The Java client keeps querying the broker that it is connected to as long as that is listed, so it would stay until the others are back.
-pub(super) fn brokers_to_go_to(state: &ShardState, listener: Listener) -> Option<Brokers> {
+pub(super) fn fallback_brokers(state: &ShardState, listener: Listener) -> Option<Brokers> {
     let other =
         |node: NodeId| Some((node, broker_at(state, node, state.last_kafka_address(node, listener)?)));
     let is_left_out = state.is_outside_cluster();

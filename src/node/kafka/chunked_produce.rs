@@ -27,22 +27,22 @@ use crate::host::stages::ProduceTimes;
 use crate::hot::host::push_back;
 
 /// Maximum bytes of batches in a chunk, unless a single batch is larger. Equals the most that a native client may send at once.
-const PORTION_BYTES_MAX: usize = 16 * 1024 * 1024;
+const PRODUCE_CHUNK_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Chunks that start later than this after the first no longer wait for capacity. Each chunk may wait a few seconds, and clients wait only
 /// half a minute for the whole response.
 const CAPACITY_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// The chunked produce requests in progress on one shard.
 #[derive(Debug, Default)]
-pub(crate) struct Portions {
-    requests: BTreeMap<ConnectionId, Portioned>,
+pub(crate) struct ChunkedProduces {
+    requests: BTreeMap<ConnectionId, ChunkedProduce>,
     /// Connections whose current chunk has completed, with the completion time. An entry stays until the next chunk starts.
     settled: VecDeque<(Mono, ConnectionId)>,
 }
 
 /// A chunked request, which is at the front of its connection's receive buffer.
 #[derive(Debug)]
-struct Portioned {
+struct ChunkedProduce {
     topics: Topics,
     acks: Acks,
     /// The response slot, or `None` with [`Acks::None`]. The connection does not close before the slot is filled.
@@ -56,7 +56,7 @@ struct Portioned {
     is_under_way: bool,
 }
 
-impl Portions {
+impl ChunkedProduces {
     /// Returns whether the next request of `connection` is a chunked request that has already been started.
     pub(super) fn has_begun(&self, connection: ConnectionId) -> bool {
         self.requests.contains_key(&connection)
@@ -89,7 +89,7 @@ impl Portions {
 }
 
 /// Starts the next chunk of each request whose previous chunk has completed.
-pub(crate) fn resume_portions(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
+pub(crate) fn resume_chunked_produces(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
     while let Some((_, id)) = host.kafka_work.portions.settled.pop_front() {
         host.resume_connection(now, id, effects);
     }
@@ -100,23 +100,23 @@ pub(crate) fn resume_portions(host: &mut ShardHost, now: Now, effects: &mut Effe
     let requests = host.kafka_work.portions.requests.iter();
     let cut_short = requests.filter(|&(id, request)| !request.is_under_way && is_closing(id));
     for id in cut_short.map(|(&id, _)| id).collect::<Vec<_>>() {
-        answer_portions(host, now.mono, id);
+        complete_chunked_produce(host, now.mono, id);
     }
 }
 
 /// Returns whether these batches are too large to be appended at once.
-pub(super) fn needs_portions(state: &ShardState, parts: &[ProducePart<'_>]) -> bool {
-    first_portion(parts, portion_bytes_max(state)).len() < parts.len()
+pub(super) fn needs_chunking(state: &ShardState, parts: &[ProducePart<'_>]) -> bool {
+    first_produce_chunk(parts, produce_chunk_bytes_max(state)).len() < parts.len()
 }
 
-pub(super) fn begin_portions(host: &mut ShardHost, context: &Asked<'_>, topics: Topics, acks: Acks) {
+pub(super) fn begin_chunked_produce(host: &mut ShardHost, context: &Asked<'_>, topics: Topics, acks: Acks) {
     let (id, began) = (context.from.connection, context.now.mono);
     let RequestHeader { correlation_id, version, .. } = context.header;
     let Some(connection) = host.clients.connections.get_mut(&id) else { return };
     let answer = (acks != Acks::None).then(|| connection.reserve_answer());
     host.stages.handle_request(began, connection.arrived());
     let (results, is_in_flight) = (Vec::new(), false);
-    let request = Portioned {
+    let request = ChunkedProduce {
         topics,
         acks,
         answer,
@@ -130,13 +130,13 @@ pub(super) fn begin_portions(host: &mut ShardHost, context: &Asked<'_>, topics: 
 }
 
 /// Starts the next chunk of a request if the previous one has completed, and responds after the last one.
-pub(super) fn produce_portions(
+pub(super) fn produce_chunks(
     host: &mut ShardHost,
     context: &Asked<'_>,
     request: &ProduceRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Flow {
-    let (id, bytes_max) = (context.from.connection, portion_bytes_max(&host.state));
+    let (id, bytes_max) = (context.from.connection, produce_chunk_bytes_max(&host.state));
     let Some(begun) = host.kafka_work.portions.requests.get(&id) else { return Flow::Next };
     let sender = sender_of(context, request);
     let (acks, parts) = (begun.acks, accepted_parts(&begun.topics, request, sender.as_ref()));
@@ -144,7 +144,7 @@ pub(super) fn produce_portions(
         if begun.is_under_way {
             return Flow::Wait;
         }
-        let chunk = first_portion(&parts[begun.results.len()..], bytes_max);
+        let chunk = first_produce_chunk(&parts[begun.results.len()..], bytes_max);
         if chunk.is_empty() {
             break;
         }
@@ -159,14 +159,14 @@ pub(super) fn produce_portions(
     }
     parts.iter().for_each(|part| push_back(host, context.now.mono, id, part.partition, part.batch.len()));
     host.charge_produced(context.now.mono, id, context.body.len());
-    answer_portions(host, context.now.mono, id);
+    complete_chunked_produce(host, context.now.mono, id);
     Flow::Next
 }
 
 /// Responds with the results of the batches. Batches that have not been appended by now never will be.
-fn answer_portions(host: &mut ShardHost, now: Mono, id: ConnectionId) {
+fn complete_chunked_produce(host: &mut ShardHost, now: Mono, id: ConnectionId) {
     let Some(request) = host.kafka_work.portions.requests.remove(&id) else { return };
-    let Portioned { topics, answer, version, correlation_id, mut results, .. } = request;
+    let ChunkedProduce { topics, answer, version, correlation_id, mut results, .. } = request;
     let accepted = topics.accepted(0..topics.partitions()).len();
     let left_out = ProducedPart { result: Err(Reason::ShuttingDown.into()), ..ProducedPart::UNHEARD };
     results.resize(accepted, left_out);
@@ -185,12 +185,12 @@ fn answer_portions(host: &mut ShardHost, now: Mono, id: ConnectionId) {
     }
 }
 
-fn portion_bytes_max(state: &ShardState) -> usize {
-    PORTION_BYTES_MAX.min(state.store.room_bytes_max())
+fn produce_chunk_bytes_max(state: &ShardState) -> usize {
+    PRODUCE_CHUNK_BYTES_MAX.min(state.store.capacity_bytes_max())
 }
 
 /// Returns the leading batches that fit into one chunk: at least one, unless there are none.
-fn first_portion<'p, 'a>(parts: &'p [ProducePart<'a>], bytes_max: usize) -> &'p [ProducePart<'a>] {
+fn first_produce_chunk<'p, 'a>(parts: &'p [ProducePart<'a>], bytes_max: usize) -> &'p [ProducePart<'a>] {
     let mut bytes = 0;
     let fits = |part: &&ProducePart<'_>| {
         bytes += part.batch.len();
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_that_is_too_large_keeps_nothing_else_out() {
+    fn oversized_batch_does_not_block_the_other_batches() {
         let mut client = Client::new(2);
         client.create("orders", 4);
         let (small, too_large) = (batch(5, &["a"]), batch(5, &[&"x".repeat(17 << 20)]));
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_goes_half_way_leaves_nothing_behind() {
+    fn client_that_disconnects_midway_leaves_nothing_behind() {
         let mut client = Client::new(1);
         client.create("orders", 18);
         let legal = legal_batch();
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_whose_connection_is_about_to_close_is_told_which_batches_are_in() {
+    fn closing_connection_reports_which_batches_were_appended() {
         let mut client = Client::new(1);
         client.create("orders", 18);
         let legal = legal_batch();

@@ -13,7 +13,7 @@ use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::ListChange;
 
 use super::config_descriptions::{DescribedSetting, Kind, default_of, is_known, of_topic, read_value};
-use super::describe_configs::{BROKER, GROUP, TOPIC, thing_of};
+use super::describe_configs::{BROKER, GROUP, TOPIC, acl_resource_of};
 use super::errors::{Refused, code_of_decision};
 use super::throttles;
 
@@ -79,7 +79,7 @@ impl Changing {
             let change = if times[&(wanted.kind, wanted.name)] > 1 {
                 Err(refuse(KafkaError::InvalidRequest, "Each resource must appear at most once."))
             } else {
-                let acl_resource = thing_of(wanted.kind, wanted.name);
+                let acl_resource = acl_resource_of(wanted.kind, wanted.name);
                 if may(acl_resource) {
                     wanted.change(catalog)
                 } else {
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_changes_at_once_none_is_lost() {
+    fn neither_of_two_concurrent_changes_is_lost() {
         let policy = "cleanup.policy";
         let lists = [(policy, Change::Append("compact"), false), (policy, Change::Subtract("delete"), false)];
         assert_eq!(both_at_once(&[], lists), "cleanup.policy=compact");
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_of_groups_have_an_end() {
+    fn group_settings_are_limited() {
         let name = "g".repeat(300 * 1024);
         let changes = vec![("consumer.session.timeout.ms", Change::Set("50000"))];
         let wanted = Wanted { kind: GROUP, name: &name, changes, replaces_all: false };
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn what_another_version_has_set_may_be_named_and_stays() {
+    fn setting_from_another_version_may_be_named_and_is_kept() {
         let configs = [("moon.phase", "full")];
         let asked = [("moon.phase", Change::Set("full"), true), ("retention.ms", Change::Set("5"), false)];
         assert_eq!(both_at_once(&configs, asked), "moon.phase=full retention.ms=5");

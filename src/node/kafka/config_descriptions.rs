@@ -14,7 +14,7 @@ use ringmain_wire::kafka::describe_configs::{DescribeConfigsResourceResult, Desc
 use super::errors::Refused;
 
 /// Maximum length of a value that is quoted in an error message.
-const VALUE_BYTES_TOLD_MAX: usize = 64;
+const QUOTED_VALUE_BYTES_MAX: usize = 64;
 
 /// The source of a value, with Kafka's numbering.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -194,7 +194,7 @@ pub(super) fn read_value<'a>(key: &str, value: &'a str) -> Result<Cow<'a, str>, 
     let normalized = config::normalized(key, value);
     let known = TOPIC_SETTINGS.iter().find(|known| known.key == key);
     // Do not quote a long value in an error message.
-    let Some(known) = known.filter(|_| normalized.len() <= VALUE_BYTES_TOLD_MAX) else {
+    let Some(known) = known.filter(|_| normalized.len() <= QUOTED_VALUE_BYTES_MAX) else {
         return Ok(normalized);
     };
     if let Some(problem) = known.kind.problem(&normalized) {

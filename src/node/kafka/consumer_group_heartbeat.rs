@@ -12,7 +12,7 @@ use ringmain_wire::kafka::consumer_group_heartbeat::{
 
 use super::form::Kept;
 use super::groups::code_of;
-use super::groups::kafka_ask_unless;
+use super::groups::kafka_forward_unless_refused;
 use super::groups::refuse_group;
 use super::needs::is_topic_permitted;
 use super::settings::client_host;
@@ -66,7 +66,14 @@ pub(super) fn kafka_consumer_group_heartbeat(
         partitions,
         classic: None,
     };
-    kafka_ask_unless(host, refusal, asked, Kept::Member, Request::ConsumerHeartbeat(beat), effects)
+    kafka_forward_unless_refused(
+        host,
+        refusal,
+        asked,
+        Kept::Member,
+        Request::ConsumerHeartbeat(beat),
+        effects,
+    )
 }
 
 pub(super) fn response(heard: &Result<ConsumerHeard, GroupError>) -> ConsumerGroupHeartbeatResponse<'_> {

@@ -64,7 +64,7 @@ pub(super) fn kafka_create_partitions(
     };
     let commands = raising.topics.iter_mut().filter(|_| !validate_only).filter_map(command).collect();
     let form = asked.keep(Kept::CreatePartitions(raising));
-    Ok(host.ask_for_mutations(asked.from, form, commands, &mutations, effects))
+    Ok(host.submit_mutations(asked.from, form, commands, &mutations, effects))
 }
 
 fn partitions_wanted(state: &ShardState, topic: &CreatePartitionsTopic<'_>) -> Result<u32, Refused> {

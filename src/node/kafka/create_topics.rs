@@ -82,7 +82,7 @@ pub(super) fn kafka_create_topics(
         .filter_map(|wanted| admit_topic(&host.state, &mut mutations, wanted, Command::Create))
         .collect();
     let form = asked.keep(Kept::CreateTopics(creating));
-    Ok(host.ask_for_mutations(asked.from, form, commands, &mutations, effects))
+    Ok(host.submit_mutations(asked.from, form, commands, &mutations, effects))
 }
 
 fn topic_wanted(
@@ -206,7 +206,7 @@ impl Creating {
 impl LongList for Told {
     type Answer<'a> = CreateTopicsResponse<'a>;
 
-    fn tell_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {
+    fn encode_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {
         let Some((name, wanted)) = self.left.next() else { return false };
         left.spend(TOPIC_STEPS);
         told.push(&match wanted {

@@ -45,7 +45,7 @@ fn fetch(client: &mut Client, indexes: &[i32]) -> [usize; 3] {
 }
 
 #[test]
-fn they_grow_with_the_shards_that_a_request_needs_and_not_with_those_that_there_are() {
+fn cross_shard_cost_grows_with_the_shards_involved_not_the_shard_count() {
     let (all, batch): (Vec<i32>, _) = ((0..PARTITIONS).collect(), batch(5, &["an order"]));
     for shards in [2, 8, 32] {
         let mut client = Client::new(shards);

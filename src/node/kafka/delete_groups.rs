@@ -6,7 +6,7 @@ use ringmain_wire::kafka::delete_groups::{DeletableGroupResult, DeleteGroupsRequ
 
 use super::groups::code;
 use super::multi_group::Wish;
-use super::multi_group::kafka_ask_about_groups;
+use super::multi_group::kafka_query_groups;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
@@ -19,7 +19,7 @@ pub(super) fn kafka_delete_groups(
 ) -> Result<Flow, Closing> {
     let request: DeleteGroupsRequest<'_> = asked.decode()?;
     let groups = request.groups_names.iter().map(|&name| name.to_owned());
-    kafka_ask_about_groups(host, asked, Wish::Delete, false, groups, effects)
+    kafka_query_groups(host, asked, Wish::Delete, false, groups, effects)
 }
 
 /// Builds the result for a group.

@@ -68,7 +68,7 @@ pub(super) fn kafka_delete_records(
         return Ok(respond(&mut host.clients, asked, &topics.deleted(Vec::new())));
     }
     let form = asked.keep(Kept::DeleteRecords(topics));
-    Ok(host.do_tasks(asked.from, form, tasks, effects))
+    Ok(host.run_partition_tasks(asked.from, form, tasks, effects))
 }
 
 impl Topics {

@@ -61,7 +61,7 @@ pub(super) fn kafka_delete_topics(
         .filter_map(|wanted| admit_topic(&host.state, &mut mutations, wanted, Command::Delete))
         .collect();
     let form = asked.keep(Kept::DeleteTopics(deleting));
-    Ok(host.ask_for_mutations(asked.from, form, commands, &mutations, effects))
+    Ok(host.submit_mutations(asked.from, form, commands, &mutations, effects))
 }
 
 fn topic_to_delete(

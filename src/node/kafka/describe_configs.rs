@@ -22,7 +22,7 @@ use super::errors::Refused;
 use super::long_lists::LongList;
 use super::long_lists::respond_with_list;
 use super::needs::Needs;
-use super::needs::has_needed;
+use super::needs::has_required_acls;
 use super::settings::kafka_node_id;
 use super::{Asked, Closing, throttles};
 use crate::host::ShardHost;
@@ -37,7 +37,7 @@ pub(super) const BROKER: i8 = 4;
 pub(super) const GROUP: i8 = 32;
 
 /// Returns the ACL resource for a config resource. Broker settings belong to the cluster.
-pub(super) fn thing_of(kind: i8, name: &str) -> permissions::Resource<'_> {
+pub(super) fn acl_resource_of(kind: i8, name: &str) -> permissions::Resource<'_> {
     match kind {
         TOPIC => permissions::Resource::topic(name),
         GROUP => permissions::Resource::group(name),
@@ -46,7 +46,7 @@ pub(super) fn thing_of(kind: i8, name: &str) -> permissions::Resource<'_> {
 }
 
 /// The number of settings encoded per step.
-const SETTINGS_A_STEP: usize = 4;
+const SETTINGS_PER_STEP: usize = 4;
 
 /// A resource whose settings are requested.
 #[derive(Debug)]
@@ -81,26 +81,27 @@ struct Told {
 impl LongList for Told {
     type Answer<'a> = DescribeConfigsResponse<'a>;
 
-    fn tell_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {
+    fn encode_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {
         let answered = &mut self.answered;
         let Some(resource) =
             self.left.find(|resource| answered.insert((resource.kind, resource.name.clone())))
         else {
             return false;
         };
-        let acl_resource = thing_of(resource.kind, &resource.name);
-        let may = has_needed(host.authorizer(), self.needs, &self.from, &Api::DescribeConfigs, acl_resource);
-        let told_settings = if may {
-            told_settings(host, &self.from, &resource)
+        let acl_resource = acl_resource_of(resource.kind, &resource.name);
+        let may =
+            has_required_acls(host.authorizer(), self.needs, &self.from, &Api::DescribeConfigs, acl_resource);
+        let visible_settings = if may {
+            visible_settings(host, &self.from, &resource)
         } else {
             let refused = Refused::denied(acl_resource.kind);
             Err((refused.code, refused.message))
         };
-        let (settings, error_code, error_message) = match told_settings {
+        let (settings, error_code, error_message) = match visible_settings {
             Ok(settings) => (settings, KafkaError::None, None),
             Err((code, message)) => (Vec::new(), code, Some(Cow::Owned(message))),
         };
-        left.spend(1 + settings.len() / SETTINGS_A_STEP);
+        left.spend(1 + settings.len() / SETTINGS_PER_STEP);
         let is_wanted = |setting: &DescribedSetting<'_>| {
             resource.keys.as_ref().is_none_or(|keys| keys.contains(&*setting.key))
         };
@@ -138,7 +139,7 @@ pub(super) fn kafka_describe_configs(
     Ok(respond_with_list(host, asked, told))
 }
 
-fn told_settings<'a>(
+fn visible_settings<'a>(
     host: &'a ShardHost,
     from: &Requester,
     resource: &Resource,
@@ -151,7 +152,7 @@ fn told_settings<'a>(
                 settings.retain(|setting| shows_setting(host.authorizer().judge(), from, name, &setting.key));
                 Ok(settings)
             }
-            None => match host.state.refuse_to_judge() {
+            None => match host.state.refuse_if_metadata_stale() {
                 Some(refusal) => Err((KafkaError::LeaderNotAvailable, refusal.message)),
                 None => Err((KafkaError::UnknownTopicOrPartition, String::new())),
             },

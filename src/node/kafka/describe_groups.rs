@@ -7,7 +7,7 @@ use ringmain_wire::kafka::describe_groups::{DescribeGroupsRequest, DescribedGrou
 
 use super::groups::code_of;
 use super::multi_group::Wish;
-use super::multi_group::kafka_ask_about_groups;
+use super::multi_group::kafka_query_groups;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
@@ -23,14 +23,7 @@ pub(super) fn kafka_describe_groups(
 ) -> Result<Flow, Closing> {
     let request: DescribeGroupsRequest<'_> = asked.decode()?;
     let groups = request.groups.iter().map(|&group| group.to_owned());
-    kafka_ask_about_groups(
-        host,
-        asked,
-        Wish::Describe,
-        request.include_authorized_operations,
-        groups,
-        effects,
-    )
+    kafka_query_groups(host, asked, Wish::Describe, request.include_authorized_operations, groups, effects)
 }
 
 /// Builds the response entry for a group, with the client's authorized operations if there is no error.
@@ -50,8 +43,8 @@ pub(super) fn described<'a>(
         },
         Err(error) => refused(version, name, error),
     };
-    let is_told = described.error_code == KafkaError::None;
-    let authorized_operations = if is_told { operations() } else { i32::MIN };
+    let is_reported = described.error_code == KafkaError::None;
+    let authorized_operations = if is_reported { operations() } else { i32::MIN };
     DescribedGroup { group_id: name.into(), authorized_operations, ..described }
 }
 

@@ -15,8 +15,8 @@ use ringmain_wire::kafka::describe_log_dirs::{
 use ringmain_wire::kafka::{Elements, Written};
 
 use super::form::Kept;
-use super::long_lists::answer_list;
-use super::long_lists::{LongList, PARTITIONS_A_STEP};
+use super::long_lists::complete_with_list;
+use super::long_lists::{LongList, PARTITIONS_PER_STEP};
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::connection::AnswerKey;
@@ -57,7 +57,7 @@ impl Told {
 impl LongList for Told {
     type Answer<'a> = DescribeLogDirsResponse<'a>;
 
-    fn tell_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {
+    fn encode_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {
         let (topic, indexes) = match &mut self.wanted.0 {
             Some(wanted) => match wanted.pop_first() {
                 Some((name, indexes)) => (host.state.catalog.by_name(&name), Some(indexes)),
@@ -71,7 +71,7 @@ impl LongList for Told {
         left.spend(1);
         if let Some(topic) = topic {
             let partitions = self.partitions(topic, indexes.as_ref());
-            left.spend(partitions.len() / PARTITIONS_A_STEP);
+            left.spend(partitions.len() / PARTITIONS_PER_STEP);
             if !partitions.is_empty() {
                 told.push(&DescribeLogDirsTopic { name: Cow::Borrowed(&topic.name), partitions });
             }
@@ -116,7 +116,7 @@ pub(super) fn respond_with_sizes(
     mut sizes: Vec<(PartitionId, u64)>,
 ) {
     sizes.sort_unstable();
-    answer_list(host, key, version, correlation_id, Told { wanted, walk: TopicWalk::new(), sizes });
+    complete_with_list(host, key, version, correlation_id, Told { wanted, walk: TopicWalk::new(), sizes });
 }
 
 #[cfg(test)]

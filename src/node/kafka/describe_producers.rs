@@ -16,7 +16,7 @@ use super::respond;
 use super::topics::requested_topic;
 use super::topics::{PartRefused, Topic, Topics};
 use super::{Asked, Closing};
-use crate::data::partition_tasks::{PartitionTask, ProducerTold, TaskDone, TaskResult};
+use crate::data::partition_tasks::{ActiveProducerState, PartitionTask, TaskDone, TaskResult};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
@@ -40,12 +40,12 @@ pub(super) fn kafka_describe_producers(
     });
     let partitions =
         topics.iter().flat_map(|topic| topic.partitions.iter().map(|&index| topic.partition(index)));
-    let tasks = topics.accepted(partitions.map(|id| (id, PartitionTask::TellProducers)));
+    let tasks = topics.accepted(partitions.map(|id| (id, PartitionTask::ListActiveProducers)));
     if tasks.is_empty() {
         return Ok(respond(&mut host.clients, context, &topics.producers(Vec::new())));
     }
     let form = context.keep(Kept::DescribeProducers(topics));
-    Ok(host.do_tasks(context.from, form, tasks, effects))
+    Ok(host.run_partition_tasks(context.from, form, tasks, effects))
 }
 
 impl Topics {
@@ -57,7 +57,7 @@ impl Topics {
                 Ok(Err(reason)) => (Vec::new(), code_of(reason)),
                 Err(refused) => (Vec::new(), refused.code),
             };
-            let state = |producer_info: ProducerTold| ProducerState {
+            let state = |producer_info: ActiveProducerState| ProducerState {
                 producer_id: producer_info.producer.get(),
                 producer_epoch: producer_info.epoch.get().into(),
                 last_sequence: producer_info.sequence.get(),

@@ -20,12 +20,12 @@ use super::brokers::brokers;
 use super::brokers::place_of;
 use super::client_authorizer::sight;
 use super::long_lists::respond_with_list;
-use super::long_lists::{LongList, PARTITIONS_A_STEP};
+use super::long_lists::{LongList, PARTITIONS_PER_STEP};
 use super::metadata::missing_topic;
 use super::needs::is_topic_permitted;
 use super::topics::{DENIED, NO_TOPIC};
 use super::{Asked, Closing};
-use crate::cluster::knowledge::Knowledge;
+use crate::cluster::knowledge::MetadataFreshness;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::dispatch::Flow;
@@ -112,7 +112,7 @@ struct Told {
 impl LongList for Told {
     type Answer<'a> = DescribeTopicPartitionsResponse<'a>;
 
-    fn tell_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {
+    fn encode_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {
         let name = match &mut self.names {
             _ if self.next.is_some() => None,
             Some(names) => names.pop_first(),
@@ -146,9 +146,9 @@ impl LongList for Told {
         let first = if name == self.first.0 { self.first.1.min(topic.partitions) } else { 0 };
         let count = (topic.partitions - first).min(self.partitions_left);
         if count > 0 || first == 0 && self.partitions_left > 0 {
-            left.spend(count as usize / PARTITIONS_A_STEP);
+            left.spend(count as usize / PARTITIONS_PER_STEP);
             let described = topic.partition_ids().skip(first as usize).take(count as usize);
-            let is_recent = host.state.knowledge() == Knowledge::Recent;
+            let is_recent = host.state.knowledge() == MetadataFreshness::Recent;
             told.push(&DescribeTopicPartitionsResponseTopic {
                 error_code: KafkaError::None,
                 name: Some(Cow::Borrowed(&topic.name)),

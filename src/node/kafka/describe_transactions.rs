@@ -8,7 +8,7 @@ use ringmain_wire::kafka::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData, TransactionState,
 };
 use ringmain_wire::native::transactions::{TransactionDescription, TransactionTopic};
-use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionWish as Wish};
+use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Wish};
 
 use super::form::Kept;
 use super::needs::is_permitted;

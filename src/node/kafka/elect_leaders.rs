@@ -34,7 +34,7 @@ const ELECTED_WITHIN: Duration = Duration::from_secs(3);
 
 /// A request that is waiting for leadership to move.
 #[derive(Debug)]
-pub(super) struct Electing {
+pub(super) struct PendingElection {
     key: AnswerKey,
     form: Form,
     outcomes: Outcomes,
@@ -110,7 +110,7 @@ pub(super) fn kafka_elect_leaders(
         let names = partitions.iter().map(|&id| host.state.catalog.name_of(id));
         Some(Description::list("preferred leaders elected".to_owned(), names))
     });
-    host.kafka_work.electing.push(Electing {
+    host.kafka_work.electing.push(PendingElection {
         key,
         form,
         outcomes,
@@ -122,15 +122,15 @@ pub(super) fn kafka_elect_leaders(
 }
 
 /// Responds to waiting requests once their preferred replicas lead or their timeout has expired.
-pub(crate) fn poll_electing(host: &mut ShardHost, now: Mono) {
+pub(crate) fn poll_pending_elections(host: &mut ShardHost, now: Mono) {
     for electing in core::mem::take(&mut host.kafka_work.electing) {
-        let is_waiting = awaited(&electing.outcomes).any(|id| !is_led_by_first(&host.state, id));
+        let is_waiting = awaited(&electing.outcomes).any(|id| !is_led_by_preferred(&host.state, id));
         if is_waiting && now < electing.until && host.life.is_serving() {
             host.kafka_work.electing.push(electing);
         } else {
             // A leader that has not handed over yet may still do so.
             let outcome =
-                |id| if is_led_by_first(&host.state, id) { Outcome::Done } else { Outcome::Unknown };
+                |id| if is_led_by_preferred(&host.state, id) { Outcome::Done } else { Outcome::Unknown };
             let elected: Vec<Outcome> = awaited(&electing.outcomes).map(outcome).collect();
             host.access.audit.finish_each(electing.change, elected);
             let bytes = electing.form.encode(&elect_leaders_response(&host.state, electing.outcomes));
@@ -139,7 +139,7 @@ pub(crate) fn poll_electing(host: &mut ShardHost, now: Mono) {
     }
 }
 
-fn is_led_by_first(state: &ShardState, id: PartitionId) -> bool {
+fn is_led_by_preferred(state: &ShardState, id: PartitionId) -> bool {
     let first = state.catalog.target(id).first().copied().unwrap_or(state.identity.node);
     state.known_leader(id).0 == Some(first)
 }
@@ -155,7 +155,7 @@ fn election(state: &ShardState, topic: &str, partition_id: i32, kind: i8) -> Res
             Refused::new(KafkaError::UnknownTopicOrPartition, message),
         ));
     };
-    if is_led_by_first(state, id) || kind != PREFERRED && state.known_leader(id).0.is_some() {
+    if is_led_by_preferred(state, id) || kind != PREFERRED && state.known_leader(id).0.is_some() {
         return Err(Refused::new(
             KafkaError::ElectionNotNeeded,
             "Leader election not needed for topic partition.",
@@ -172,7 +172,7 @@ fn election(state: &ShardState, topic: &str, partition_id: i32, kind: i8) -> Res
 fn elect_leaders_response(state: &ShardState, outcomes: Outcomes) -> ElectLeadersResponse<'static> {
     let partition = |(partition_id, outcome): (i32, Result<PartitionId, Refused>)| {
         let refused = match outcome {
-            Ok(id) if is_led_by_first(state, id) => None,
+            Ok(id) if is_led_by_preferred(state, id) => None,
             Ok(_) => Some(Refused::new(
                 KafkaError::PreferredLeaderNotAvailable,
                 "The preferred leader was not available.",

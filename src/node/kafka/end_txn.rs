@@ -2,12 +2,12 @@
 
 use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::end_txn::{EndTxnRequest, EndTxnResponse};
-use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionWish as Wish};
+use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Wish};
 
 use super::form::Kept;
 use super::respond;
 use super::transactions::check_versions;
-use super::transactions::kafka_ask_transaction;
+use super::transactions::kafka_forward_to_transaction;
 use super::transactions::may_transact;
 use super::transactions::{ID_DENIED, VERSION_OF_FENCING, code_of, incarnation};
 use super::{Asked, Closing};
@@ -36,7 +36,7 @@ pub(super) fn kafka_end_txn(
     let (holder, raises_epoch) =
         (incarnation(producer_id, producer_epoch), context.header.version >= VERSION_OF_EPOCHS);
     let routed = host.address(Reach::Node, id, Wish::End { holder, commits: committed, raises_epoch });
-    Ok(kafka_ask_transaction(host, context, Kept::EndTxn, routed))
+    Ok(kafka_forward_to_transaction(host, context, Kept::EndTxn, routed))
 }
 
 pub(super) fn response(version: i16, answer: &Answer) -> EndTxnResponse {

@@ -41,7 +41,7 @@ pub(super) const fn code_of(reason: Reason) -> KafkaError {
         Reason::NotLeader | Reason::ShuttingDown => KafkaError::NotLeaderOrFollower,
         Reason::UnknownLeaderEpoch => KafkaError::UnknownLeaderEpoch,
         Reason::FencedLeaderEpoch => KafkaError::FencedLeaderEpoch,
-        Reason::TooFewReplicas | Reason::NeverEnoughCopies => KafkaError::NotEnoughReplicas,
+        Reason::TooFewReplicas | Reason::MinIsrUnsatisfiable => KafkaError::NotEnoughReplicas,
         Reason::StoredOnTooFewReplicas => KafkaError::NotEnoughReplicasAfterAppend,
         // Clients retry after a backoff.
         Reason::TimedOut | Reason::OverBudget => KafkaError::RequestTimedOut,
@@ -105,7 +105,7 @@ pub(super) fn admit_topic<T: Clone>(
 /// Replaces an unknown-topic error if the controller may know the topic, so that the client looks for the controller and retries.
 pub(super) fn unless_known_elsewhere(state: &ShardState, refused: Refused) -> Refused {
     let is_unknown = matches!(refused.code, KafkaError::UnknownTopicOrPartition | KafkaError::UnknownTopicId);
-    match state.refuse_to_judge() {
+    match state.refuse_if_metadata_stale() {
         Some(refusal) if is_unknown => Refused::new(code_of_decision(refusal.reason), refusal.message),
         _ => refused,
     }

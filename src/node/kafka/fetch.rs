@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_consumer_waits_for_may_be_spread_over_all_shards() {
+    fn fetch_min_bytes_may_be_spread_over_all_shards() {
         let mut client = Client::new(4);
         client.create("orders", 8);
         let (value, connection) = ("x".repeat(1_000), client.connection(0));
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_gets_the_room_of_others_that_have_nothing() {
+    fn partition_gets_the_unused_budget_of_empty_ones() {
         let mut client = Client::new(4);
         client.create("orders", 8);
         let sent = batch(5, &[&"x".repeat(100_000)]);
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn however_many_wait_each_hears_of_the_next_record() {
+    fn every_waiting_fetch_gets_the_next_record() {
         let mut client = Client::new(2);
         client.create("orders", 2);
         let wanted = request("orders", NO_TOPIC, &[(0, 0), (1, 0)]);
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn a_consumer_asks_again_where_a_segment_could_not_be_opened() {
+    fn consumer_retries_when_a_segment_could_not_be_opened() {
         let topic = Topic {
             name: "orders".into(),
             id: TopicId([9; 16]),
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_there_is_told_as_the_client_has_named_it() {
+    fn unknown_topics_and_partitions_are_reported_as_the_client_named_them() {
         let mut client = Client::new(2);
         client.create("orders", 1);
         let id = client.node.shard(0).catalog().by_name("orders").unwrap().id;

@@ -18,7 +18,7 @@ use super::describe_log_dirs::respond_with_sizes;
 use super::describe_quorum::quorum;
 use super::groups::Named;
 use super::list_groups::Filter;
-use super::long_lists::answer_list;
+use super::long_lists::complete_with_list;
 use super::multi_group::SeveralGroups;
 use super::topics::Topics;
 use super::{
@@ -192,10 +192,10 @@ pub(crate) fn respond_with_kafka_decisions(
     let kept = match kept {
         Kept::Metadata(wanted) => {
             let told = metadata_listing::Told::new(&host.state, &host.kafka, *wanted, decisions);
-            return answer_list(host, key, version, correlation_id, told);
+            return complete_with_list(host, key, version, correlation_id, told);
         }
         Kept::CreateTopics(creating) => {
-            return answer_list(host, key, version, correlation_id, creating.told(decisions));
+            return complete_with_list(host, key, version, correlation_id, creating.told(decisions));
         }
         kept => kept,
     };

@@ -65,7 +65,7 @@ impl Named {
 pub(super) type Results = Result<Vec<Result<(), GroupError>>, GroupError>;
 
 /// Forwards a request to the group coordinator. The client gets its response once the coordinator has responded.
-pub(super) fn kafka_ask_group(
+pub(super) fn kafka_forward_to_group(
     host: &mut ShardHost,
     context: &Asked<'_>,
     kept: Kept,
@@ -73,7 +73,7 @@ pub(super) fn kafka_ask_group(
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let refusal = request.group().and_then(|group| refuse_group(host.authorizer(), context, group));
-    kafka_ask_unless(host, refusal, context, kept, request, effects)
+    kafka_forward_unless_refused(host, refusal, context, kept, request, effects)
 }
 
 /// Returns an error if the client is not authorized for the group.
@@ -85,8 +85,8 @@ pub(super) fn refuse_group(
     (!is_permitted(authorizer, context, Resource::group(group))).then_some(GroupError::NotPermitted)
 }
 
-/// The same as [`kafka_ask_group`](kafka_ask_group) where it is known whether the client may ask.
-pub(super) fn kafka_ask_unless(
+/// The same as [`kafka_forward_to_group`](kafka_forward_to_group) where it is known whether the client may ask.
+pub(super) fn kafka_forward_unless_refused(
     host: &mut ShardHost,
     refusal: Option<GroupError>,
     context: &Asked<'_>,

@@ -28,7 +28,7 @@ pub(super) fn kafka_incremental_alter_configs(
         .refused_as(|refused| unless_known_elsewhere(&host.state, refused));
     let commands = changing.commands();
     let form = context.keep(Kept::IncrementalAlterConfigs(changing));
-    Ok(host.ask_controller(context.from, form, commands, effects))
+    Ok(host.submit_to_controller(context.from, form, commands, effects))
 }
 
 fn wanted<'a>(resource: &AlterConfigsResource<'a>) -> Wanted<'a> {
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_setting_with_another_effect_is_shown_as_it_was_set_and_says_so() {
+    fn setting_with_a_different_effect_is_shown_as_set_with_a_note() {
         let mut client = Client::new(1);
         client.create("orders", 1);
         let set = [
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_has_times_of_its_own_also_before_its_first_member() {
+    fn group_can_have_its_own_timeouts_before_its_first_member() {
         const INTERVAL: &str = "consumer.heartbeat.interval.ms";
         let mut client = Client::new(2);
         client.create("orders", 1);

@@ -6,13 +6,13 @@ use ringmain_shard::reason::Reason;
 use ringmain_wire::ids::ProducerId;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
-use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionWish as Wish};
+use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Wish};
 
 use super::errors::code_of;
 use super::form::Kept;
 use super::respond;
 use super::transactions::check_versions;
-use super::transactions::kafka_ask_transaction;
+use super::transactions::kafka_forward_to_transaction;
 use super::transactions::may_transact;
 use super::transactions::{self, ID_DENIED, incarnation};
 use super::{Asked, Closing};
@@ -48,7 +48,7 @@ pub(super) fn kafka_init_producer_id(
             (request.producer_id >= 0).then(|| incarnation(request.producer_id, request.producer_epoch));
         let timeout_ms = u32::try_from(request.transaction_timeout_ms).unwrap_or(0);
         let routed = host.address(Reach::Node, id, Wish::Init { timeout_ms, held });
-        return Ok(kafka_ask_transaction(host, context, Kept::ProducerId, routed));
+        return Ok(kafka_forward_to_transaction(host, context, Kept::ProducerId, routed));
     }
     if !host.authorizer().permits_producer(context.from, &context.header.api) {
         let error_code = KafkaError::ClusterAuthorizationFailed;

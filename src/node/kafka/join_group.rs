@@ -10,7 +10,7 @@ use ringmain_wire::kafka::join_group::{JoinGroupRequest, JoinGroupResponse, Join
 
 use super::form::Kept;
 use super::groups::code_of;
-use super::groups::kafka_ask_group;
+use super::groups::kafka_forward_to_group;
 use super::settings::client_host;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
@@ -57,7 +57,7 @@ pub(super) fn kafka_join_group(
         can_skip_assignment: version >= VERSION_OF_SKIPPING,
         reason: request.reason.map(str::to_owned),
     };
-    kafka_ask_group(host, context, Kept::Member, Request::Join(join), effects)
+    kafka_forward_to_group(host, context, Kept::Member, Request::Join(join), effects)
 }
 
 /// Converts a timeout. A negative one becomes zero, which the coordinator rejects.

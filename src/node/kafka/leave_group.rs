@@ -5,7 +5,7 @@ use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::leave_group::{LeaveGroupRequest, LeaveGroupResponse, MemberResponse};
 
 use super::form::Kept;
-use super::groups::kafka_ask_group;
+use super::groups::kafka_forward_to_group;
 use super::groups::{code, codes};
 use super::{Asked, Closing};
 use crate::host::ShardHost;
@@ -32,7 +32,7 @@ pub(super) fn kafka_leave_group(
         leaving.collect()
     };
     let leave = LeaveGroup { group: request.group_id.to_owned(), members: members.clone() };
-    kafka_ask_group(host, context, Kept::LeaveGroup(members), Request::Leave(leave), effects)
+    kafka_forward_to_group(host, context, Kept::LeaveGroup(members), Request::Leave(leave), effects)
 }
 
 pub(super) fn response<'a>(

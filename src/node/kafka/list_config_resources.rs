@@ -72,7 +72,7 @@ struct Told {
 impl LongList for Told {
     type Answer<'a> = ListConfigResourcesResponse<'a>;
 
-    fn tell_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {
+    fn encode_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {
         left.spend(1);
         let topic = self.topics.as_mut().and_then(|topics| topics.next(&host.state.catalog));
         let topic = topic.map(|topic| resource(topic.name.as_str().into(), TOPIC));

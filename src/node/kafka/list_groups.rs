@@ -7,7 +7,7 @@ use ringmain_wire::kafka::{Elements, Written};
 
 use super::form::{Form, Kept};
 use super::groups::code;
-use super::groups::kafka_ask_group;
+use super::groups::kafka_forward_to_group;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
@@ -36,7 +36,7 @@ pub(super) fn kafka_list_groups(
         told: Written::new(context.header.api, context.header.version),
     };
     let all = Request::List(ListGroups::default());
-    kafka_ask_group(host, context, Kept::ListGroups(filter), all, effects)
+    kafka_forward_to_group(host, context, Kept::ListGroups(filter), all, effects)
 }
 
 impl Form {

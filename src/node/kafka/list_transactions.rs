@@ -10,7 +10,7 @@ use ringmain_wire::kafka::list_transactions::{
     ListTransactionsRequest, ListTransactionsResponse, TransactionState,
 };
 use ringmain_wire::native::transactions::{TransactionDescription, TransactionErrorCode as Code};
-use ringmain_wire::peer::TransactionAnswer as Answer;
+use ringmain_wire::peer::TransactionReply as Answer;
 
 use super::form::Kept;
 use super::respond;

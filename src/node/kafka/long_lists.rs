@@ -12,7 +12,7 @@ use crate::host::dispatch::Flow;
 use crate::host::incremental_responses::IncrementalResponse;
 
 /// The number of partitions whose encoding counts as one step of work.
-pub(super) const PARTITIONS_A_STEP: usize = 4;
+pub(super) const PARTITIONS_PER_STEP: usize = 4;
 
 /// The source of the elements of a list response.
 pub(super) trait LongList: Debug + 'static {
@@ -20,7 +20,7 @@ pub(super) trait LongList: Debug + 'static {
 
     /// Encodes the next element from the current state and deducts its cost, at least one step, from `left`. Returns false at the end of
     /// the list.
-    fn tell_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool;
+    fn encode_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool;
 
     /// Builds the response once all elements are encoded.
     fn answer<'a>(&self, host: &'a ShardHost, told: Written) -> Self::Answer<'a>;
@@ -48,7 +48,7 @@ impl<L: LongList> Listing<L> {
 impl<L: LongList> IncrementalResponse for Listing<L> {
     fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>> {
         while left.is_left() {
-            if !self.list.tell_next(host, &mut self.told, left) {
+            if !self.list.encode_next(host, &mut self.told, left) {
                 let encoded = core::mem::replace(&mut self.told, Self::written(self.version));
                 let answer = self.list.answer(host, encoded).encode(self.correlation_id, self.version);
                 return Some(answer.into_pieces().into_iter().map(Segment::made).collect());
@@ -69,7 +69,7 @@ pub(super) fn respond_with_list(host: &mut ShardHost, context: &Asked<'_>, list:
 }
 
 /// Responds with a list in a response slot that is already reserved.
-pub(super) fn answer_list(
+pub(super) fn complete_with_list(
     host: &mut ShardHost,
     key: AnswerKey,
     version: i16,
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_list_is_made_turn_by_turn_while_others_are_served() {
+    fn long_list_is_built_incrementally_while_others_are_served() {
         let mut client = client_of_many();
         let [patient, other] = [0, 1].map(|_| client.node.connect(0, Listener::Kafka));
         client.send(patient, VERSION, &MetadataRequest { topics: None, ..Default::default() });
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_more_is_made_for_a_client_that_has_gone() {
+    fn listing_stops_when_the_client_disconnects() {
         let mut client = client_of_many();
         let connection = client.node.connect(0, Listener::Kafka);
         client.send(connection, VERSION, &MetadataRequest { topics: None, ..Default::default() });

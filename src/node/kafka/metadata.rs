@@ -53,7 +53,7 @@ pub(super) fn kafka_metadata(
             && request.allow_auto_topic_creation
             && !host.authorizer().is_fenced()
         {
-            wanted.denied.names.extend(take_not_to_create(host.authorizer(), context, &mut by));
+            wanted.denied.names.extend(take_creation_denied(host.authorizer(), context, &mut by));
             let missing = by.names.iter().filter(|name| host.state.catalog.by_name(name).is_none());
             let (own, others): (Vec<_>, Vec<_>) = missing.partition(|name| is_internal(name));
             // If this node may not know all topics yet, no topic was denied above, so check the ACLs here.
@@ -94,7 +94,7 @@ pub(super) fn kafka_metadata(
         .filter(|create| mutations.admit(&host.state.catalog, create))
         .collect();
     let form = context.keep(Kept::Metadata(Box::new(wanted)));
-    Ok(host.ask_for_mutations(context.from, form, commands, &mutations, effects))
+    Ok(host.submit_mutations(context.from, form, commands, &mutations, effects))
 }
 
 /// Removes and returns the topics that the client is not authorized to describe.
@@ -113,7 +113,7 @@ fn take_denied(authorizer: Authorizer<'_>, context: &Asked<'_>, topics: &mut Top
 }
 
 /// Removes and returns the missing topics that the client is not authorized to create.
-fn take_not_to_create(
+fn take_creation_denied(
     authorizer: Authorizer<'_>,
     context: &Asked<'_>,
     topics: &mut Topics,
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_comes_into_being_when_a_client_may_create_it() {
+    fn topic_is_auto_created_when_the_client_may_create_it() {
         let mut client = Client::new(2);
         let unknown = |name: &str| (KafkaError::UnknownTopicOrPartition, name.to_owned(), 0);
         assert_eq!(topics(&mut client, 13, &request(&["b"], false)), [unknown("b")]);
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn records_for_a_topic_that_cannot_be_created_for_a_while_are_not_given_up() {
+    fn records_are_not_abandoned_while_their_topic_cannot_be_created_yet() {
         let host = ShardHost::new(config(ShardId(0), 1));
         let told = |refused| missing_topic(&host, "orders", Some(refused));
         for passing in [
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_is_not_said_to_be_missing_by_a_node_that_hears_no_controller() {
+    fn node_without_a_controller_does_not_report_a_topic_missing() {
         let mut client = client_without_controller();
         let by_id = MetadataRequestTopic { topic_id: TopicId([1; 16]), ..Default::default() };
         let by_id = MetadataRequest { topics: Some(vec![by_id]), ..Default::default() };
@@ -348,7 +348,7 @@ mod tests {
         };
         let mut list = Told::new(&host.state, &host.kafka, wanted, Vec::new());
         let mut told = Written::new(Api::Metadata, 12);
-        while list.tell_next(host, &mut told, &mut Allowance::new(1)) {}
+        while list.encode_next(host, &mut told, &mut Allowance::new(1)) {}
         list.answer(host, told).brokers.iter().map(|broker| broker.node_id).collect()
     }
 
@@ -431,7 +431,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_cut_off_sends_clients_to_the_others() {
+    fn isolated_node_sends_clients_to_the_others() {
         let mut host = one_of_three();
         let members = [1, 2, 3].map(|node| ReplicaId { node: NodeId(node), copy: 0 }).to_vec();
         host.state.catalog.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });

@@ -16,17 +16,17 @@ use ringmain_wire::kafka::metadata::{
 use ringmain_wire::kafka::{Elements, ErrorCode as KafkaError, Written};
 
 use super::brokers::brokers;
-use super::brokers::brokers_to_go_to;
 use super::brokers::controller_id;
+use super::brokers::fallback_brokers;
 use super::brokers::place_of;
 use super::brokers::{Broker, Brokers};
 use super::client_authorizer::sight;
-use super::long_lists::{LongList, PARTITIONS_A_STEP};
+use super::long_lists::{LongList, PARTITIONS_PER_STEP};
 use super::metadata::missing_topic;
 use super::settings::kafka_cluster_id;
 use super::settings::kafka_node_id;
 use super::topics::{DENIED, NO_TOPIC};
-use crate::cluster::knowledge::Knowledge;
+use crate::cluster::knowledge::MetadataFreshness;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::kafka_settings::KafkaSettings;
@@ -120,7 +120,7 @@ impl Told {
             Left::All(walk) => {
                 let topic = walk.next(&host.state.catalog)?;
                 let is_shown = sight(host.authorizer(), &self.from).shows_topic(&topic.name);
-                is_shown.then(|| self.tell_named(host.authorizer(), topic))
+                is_shown.then(|| self.describe_named(host.authorizer(), topic))
             }
             Left::These(Topics { names, ids }) => Some(if let Some(name) = names.pop_first() {
                 self.by_name(host, name)
@@ -167,19 +167,23 @@ impl Told {
         }
     }
 
-    fn tell_named<'a>(&mut self, authorizer: Authorizer<'_>, topic: &'a Topic) -> MetadataResponseTopic<'a> {
+    fn describe_named<'a>(
+        &mut self,
+        authorizer: Authorizer<'_>,
+        topic: &'a Topic,
+    ) -> MetadataResponseTopic<'a> {
         let told = self.tell(authorizer, topic);
         match authorizer.state.knowledge() {
-            Knowledge::Recent => told,
+            MetadataFreshness::Recent => told,
             knowledge => without_id(told, knowledge, matches!(self.left, Left::All(_))),
         }
     }
 
     fn by_name<'a>(&mut self, host: &'a ShardHost, name: String) -> MetadataResponseTopic<'a> {
         if let Some(topic) = host.state.topic_named(&name) {
-            return self.tell_named(host.authorizer(), topic);
+            return self.describe_named(host.authorizer(), topic);
         }
-        self.note_untold(&host.state, host.state.catalog.by_name(&name));
+        self.note_undescribed(&host.state, host.state.catalog.by_name(&name));
         MetadataResponseTopic {
             error_code: missing_topic(host, &name, self.refused.get(&name).copied()),
             topic_authorized_operations: self.operations(host.authorizer(), &name),
@@ -194,7 +198,7 @@ impl Told {
         if let Some(topic) = topic.filter(|_| !authorizer.state.knowledge().is_stale()) {
             return self.tell(authorizer, topic);
         }
-        self.note_untold(authorizer.state, topic);
+        self.note_undescribed(authorizer.state, topic);
         let unknown = if authorizer.state.may_lack_topics() {
             KafkaError::LeaderNotAvailable
         } else {
@@ -204,7 +208,7 @@ impl Told {
     }
 
     /// Updates `leads_any` for a topic that is not described because it may have been deleted.
-    fn note_untold(&mut self, state: &ShardState, topic: Option<&Topic>) {
+    fn note_undescribed(&mut self, state: &ShardState, topic: Option<&Topic>) {
         let here = Some(state.identity.node);
         let mut partitions = topic.into_iter().flat_map(Topic::partition_ids);
         self.leads_any = self.leads_any || partitions.any(|id| state.known_leader(id).0 == here);
@@ -214,11 +218,11 @@ impl Told {
 impl LongList for Told {
     type Answer<'a> = MetadataResponse<'a>;
 
-    fn tell_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {
+    fn encode_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {
         let Some(topic) = self.next(host) else { return false };
         left.spend(1);
         if let Some(topic) = topic {
-            left.spend(topic.partitions.len() / PARTITIONS_A_STEP);
+            left.spend(topic.partitions.len() / PARTITIONS_PER_STEP);
             told.push(&topic);
         }
         true
@@ -232,7 +236,7 @@ impl LongList for Told {
             rack: broker.rack.clone(),
         };
         let others = if told.count() > 0 {
-            brokers_to_go_to(&host.state, self.from.listener).filter(|_| !self.leads_any)
+            fallback_brokers(&host.state, self.from.listener).filter(|_| !self.leads_any)
         } else {
             // This node may still learn of topics from the other nodes. Given an empty list, a consumer that subscribes by pattern would
             // read nothing for minutes. Clients discard a response without brokers and retry. A client that is only looking for a broker
@@ -259,11 +263,11 @@ impl LongList for Told {
 /// exit. Leaders are reported only if there is no other node left for the client to query.
 fn without_id(
     mut told: MetadataResponseTopic<'_>,
-    knowledge: Knowledge,
+    knowledge: MetadataFreshness,
     is_listed: bool,
 ) -> MetadataResponseTopic<'_> {
     told.topic_id = NO_TOPIC;
-    if knowledge != Knowledge::Alone {
+    if knowledge != MetadataFreshness::Alone {
         for partition in &mut told.partitions {
             (partition.error_code, partition.leader_id) = (KafkaError::LeaderNotAvailable, -1);
         }

@@ -85,7 +85,7 @@ use core::fmt;
 use core::time::Duration;
 
 use ringmain_access::permissions::Resource;
-use ringmain_access::wrong_port::{KNOWN_BY_BYTES, Speech};
+use ringmain_access::wrong_port::{ClientProtocol, PROTOCOL_PREFIX_BYTES};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::Listener;
 use ringmain_shard::time::{Mono, Now};
@@ -102,12 +102,12 @@ use crate::kafka::api_versions::refuse_version;
 use crate::kafka::fence::fence_kafka;
 use crate::kafka::needs::is_permitted;
 use crate::kafka::sasl::handle_bare_sasl;
-use chunked_produce::Portions;
-use elect_leaders::Electing;
+use chunked_produce::ChunkedProduces;
+use elect_leaders::PendingElection;
 use needs::Needs;
-use offset_lookup::Seeking;
+use offset_lookup::SuspendedLookups;
 
-pub use crate::host::disk_room::DiskRoom;
+pub use crate::host::disk_room::DiskSpaceGauge;
 pub use crate::host::kafka_settings::KafkaSettings;
 pub(crate) use client_authorizer::ClientAuthorizer;
 pub(crate) use form::Form;
@@ -115,10 +115,10 @@ pub(crate) use form::Form;
 /// Kafka requests that are handled over several iterations of the event loop.
 #[derive(Debug, Default)]
 pub(crate) struct KafkaWork {
-    pub(crate) portions: Portions,
-    pub(crate) seeking: Seeking,
+    pub(crate) portions: ChunkedProduces,
+    pub(crate) seeking: SuspendedLookups,
     /// Kafka clients that wait for the leader elections they requested.
-    electing: Vec<Electing>,
+    electing: Vec<PendingElection>,
 }
 
 /// A Kafka request that is being processed.
@@ -168,7 +168,7 @@ pub(crate) fn take_kafka_frame(
     effects: &mut Effects<Mail>,
 ) -> Option<(Flow, usize)> {
     if from.listener == Listener::KafkaTls && from.encryption.is_none() {
-        turn_plain_away(&mut host.clients, now, from, bytes);
+        reject_plaintext(&mut host.clients, now, from, bytes);
         return None;
     }
     let taken = match frame::split(bytes, frame_bytes_max) {
@@ -181,12 +181,16 @@ pub(crate) fn take_kafka_frame(
     taken
         .inspect_err(|problem| {
             // The first bytes of other protocols are not a valid request length.
-            let spoken = if matches!(problem, Closing::Frame(_)) { Speech::of(bytes) } else { None };
+            let spoken = if matches!(problem, Closing::Frame(_)) { ClientProtocol::of(bytes) } else { None };
             match spoken {
                 Some(spoken) => {
-                    host.clients.wrong_ports.tell(Duration::from_nanos(now.mono.0), Speech::Kafka, spoken);
+                    host.clients.wrong_ports.tell(
+                        Duration::from_nanos(now.mono.0),
+                        ClientProtocol::Kafka,
+                        spoken,
+                    );
                 }
-                None => tell_closing(&mut host.clients, now.mono, from, problem),
+                None => log_closing(&mut host.clients, now.mono, from, problem),
             }
             host.clients.connections.entry(from.connection).and_modify(Connection::close);
         })
@@ -194,24 +198,24 @@ pub(crate) fn take_kafka_frame(
 }
 
 /// Closes a plaintext connection to the TLS port. No response is sent, because the client would read its first bytes as a length.
-fn turn_plain_away(clients: &mut Clients, now: Now, from: &Requester, bytes: &[u8]) {
-    if bytes.len() >= KNOWN_BY_BYTES {
-        if let Some(spoken) = Speech::of(bytes) {
-            clients.wrong_ports.tell(Duration::from_nanos(now.mono.0), Speech::Tls, spoken);
+fn reject_plaintext(clients: &mut Clients, now: Now, from: &Requester, bytes: &[u8]) {
+    if bytes.len() >= PROTOCOL_PREFIX_BYTES {
+        if let Some(spoken) = ClientProtocol::of(bytes) {
+            clients.wrong_ports.tell(Duration::from_nanos(now.mono.0), ClientProtocol::Tls, spoken);
         }
         clients.connections.entry(from.connection).and_modify(Connection::close);
     }
 }
 
 /// Logs why a connection is closed. An oversized request gets a warning, because its client keeps retrying without learning the reason.
-fn tell_closing(clients: &mut Clients, now: Mono, from: &Requester, problem: &Closing) {
+fn log_closing(clients: &mut Clients, now: Mono, from: &Requester, problem: &Closing) {
     if !problem.is_too_large() {
         tracing::debug!(connection = ?from.connection, "a Kafka connection is closed: {problem}");
-    } else if let Some(untold) = clients.slow_clients.handle_too_large(now) {
+    } else if let Some(from_failover_error) = clients.slow_clients.handle_too_large(now) {
         let client = settings::client_host(from);
         tracing::warn!(
             %client,
-            untold,
+            from_failover_error,
             "a Kafka connection is closed: {problem}; let the client send less at once (Java: max.request.size, librdkafka: \
              message.max.bytes, franz-go: BrokerMaxWriteBytes)"
         );
@@ -233,10 +237,10 @@ fn handle_kafka_frame(
     let is_over = connection.is_some_and(|connection| connection.admission.is_over(connection.arrived()));
     let (header, body) = RequestHeader::split(frame).map_err(Closing::Malformed)?;
     if is_unauthenticated && !sasl::is_allowed_unauthenticated(header.api) {
-        host.access.tell_nameless(now.mono, from);
+        host.access.log_missing_login(now.mono, from);
         return Err(Closing::NotLoggedIn);
     }
-    if is_over && !sasl::is_of_logins(header.api) {
+    if is_over && !sasl::is_sasl_api(header.api) {
         return Err(Closing::NotLoggedInAgain);
     }
     if fence_kafka(host, now.mono, from, header.api)? {
@@ -253,7 +257,7 @@ fn handle_kafka_frame(
     }
     let row = registry::find(header.api).ok_or(Closing::NotServed)?;
     if host.state.has_quotas() {
-        host.clients.name_client(from.connection, &header.client_id);
+        host.clients.set_client_id(from.connection, &header.client_id);
     }
     let asked = Asked { now, from, header, body, repaired: RepairedTexts::default(), needs: row.needs };
     if !row.versions.contains(&asked.header.version) {

@@ -17,7 +17,7 @@ use ringmain_wire::kafka::{Api, Elements, Written};
 use super::client_authorizer::ClientAuthorizer;
 use super::form::{Form, Kept};
 use super::needs::Needs;
-use super::needs::has_needed;
+use super::needs::has_required_acls;
 use super::{Asked, Closing, consumer_group_describe, delete_groups, describe_groups, offset_fetch};
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
@@ -46,7 +46,7 @@ pub(super) struct SeveralGroups {
     api: Api,
     needs: Needs,
     /// Whether the client requested its authorized operations on each group.
-    tells_operations: bool,
+    includes_operations: bool,
     /// The groups not yet queried, with their positions in the request.
     groups: Enumerate<IntoIter<String>>,
     /// The groups queried so far. Duplicates are skipped, because a response entry can be far larger than a request entry.
@@ -64,11 +64,11 @@ struct UnderWay {
 }
 
 /// Queries the coordinator of each of these groups.
-pub(super) fn kafka_ask_about_groups(
+pub(super) fn kafka_query_groups(
     host: &mut ShardHost,
     asked: &Asked<'_>,
     wish: Wish,
-    tells_operations: bool,
+    includes_operations: bool,
     groups: impl Iterator<Item = String>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
@@ -77,7 +77,7 @@ pub(super) fn kafka_ask_about_groups(
         from: asked.from.clone(),
         api: asked.header.api,
         needs: asked.needs,
-        tells_operations,
+        includes_operations,
         groups: groups.collect::<Vec<_>>().into_iter().enumerate(),
         asked: BTreeSet::new(),
         under_way: VecDeque::new(),
@@ -114,7 +114,7 @@ impl SeveralGroups {
         let UnderWay { group, names_topics } = asked;
         let sight = ClientAuthorizer::new(judge, &self.from);
         let operations =
-            || if self.tells_operations { sight.operations(Resource::group(&group)) } else { i32::MIN };
+            || if self.includes_operations { sight.operations(Resource::group(&group)) } else { i32::MIN };
         match answer {
             Answer::Describe(described) => {
                 self.told.push(&describe_groups::described(version, &group, described.as_ref(), operations));
@@ -156,7 +156,7 @@ impl Form {
     ) -> Option<GroupError> {
         let (Kept::SeveralGroups(groups), Some(group)) = (&self.kept, request.group()) else { return None };
         let SeveralGroups { from, api, needs, .. } = &**groups;
-        (!has_needed(authorizer, *needs, from, api, Resource::group(group)))
+        (!has_required_acls(authorizer, *needs, from, api, Resource::group(group)))
             .then_some(GroupError::NotPermitted)
     }
 

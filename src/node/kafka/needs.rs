@@ -46,7 +46,7 @@ pub(super) enum Needs {
 
 impl Needs {
     /// Returns whether the required operation creates, alters or deletes something.
-    pub(super) const fn is_to_change(self) -> bool {
+    pub(super) const fn is_mutating(self) -> bool {
         match self {
             Self::Nothing => false,
             Self::Cluster(operation, _)
@@ -75,11 +75,11 @@ impl Needs {
 
 /// Returns whether the client is authorized to make this request on `resource`.
 pub(super) fn is_permitted(authorizer: Authorizer<'_>, context: &Asked<'_>, resource: Resource<'_>) -> bool {
-    has_needed(authorizer, context.needs, context.from, &context.header.api, resource)
+    has_required_acls(authorizer, context.needs, context.from, &context.header.api, resource)
 }
 
 /// Like `is_permitted`, for a request that was received earlier.
-pub(super) fn has_needed(
+pub(super) fn has_required_acls(
     authorizer: Authorizer<'_>,
     needs: Needs,
     from: &Requester,

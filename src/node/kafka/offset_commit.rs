@@ -10,7 +10,7 @@ use ringmain_wire::kafka::offset_commit::{
 };
 
 use super::form::Kept;
-use super::groups::kafka_ask_unless;
+use super::groups::kafka_forward_unless_refused;
 use super::groups::refuse_group;
 use super::groups::{Named, Results};
 use super::needs::is_topic_permitted;
@@ -64,7 +64,14 @@ pub(super) fn kafka_offset_commit(
         retention: u64::try_from(request.retention_time_ms).ok().map(Duration::from_millis),
         offsets,
     };
-    kafka_ask_unless(host, refusal, context, Kept::OffsetCommit(named), Request::Commit(commit), effects)
+    kafka_forward_unless_refused(
+        host,
+        refusal,
+        context,
+        Kept::OffsetCommit(named),
+        Request::Commit(commit),
+        effects,
+    )
 }
 
 /// From this version on, clients handle an unknown group. Older clients rejoin only after a stale generation error.

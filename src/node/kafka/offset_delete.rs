@@ -10,7 +10,7 @@ use ringmain_wire::kafka::offset_delete::{
 };
 
 use super::form::Kept;
-use super::groups::kafka_ask_unless;
+use super::groups::kafka_forward_unless_refused;
 use super::groups::refuse_group;
 use super::groups::{Named, Results, code};
 use super::needs::is_topic_permitted;
@@ -45,7 +45,7 @@ pub(super) fn kafka_offset_delete(
     }
     let delete = DeleteOffsets { group: request.group_id.to_owned(), partitions };
     let delete = Request::DeleteOffsets(delete);
-    kafka_ask_unless(host, refusal, asked, Kept::OffsetDelete(named), delete, effects)
+    kafka_forward_unless_refused(host, refusal, asked, Kept::OffsetDelete(named), delete, effects)
 }
 
 impl Named {

@@ -14,10 +14,10 @@ use ringmain_wire::kafka::offset_fetch::{
 
 use super::client_authorizer::ClientAuthorizer;
 use super::form::Kept;
-use super::groups::kafka_ask_group;
+use super::groups::kafka_forward_to_group;
 use super::groups::{Named, code_of};
 use super::multi_group::Wish;
-use super::multi_group::kafka_ask_about_groups;
+use super::multi_group::kafka_query_groups;
 use super::topics::DENIED;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
@@ -48,7 +48,7 @@ pub(super) fn kafka_offset_fetch(
             named.push(topic.name, topic.partition_indexes.iter().map(|&index| (index, None)));
         }
         let kept = Kept::OffsetFetch { named, names_topics };
-        return kafka_ask_group(host, context, kept, Request::FetchOffsets(fetch), effects);
+        return kafka_forward_to_group(host, context, kept, Request::FetchOffsets(fetch), effects);
     }
     let fetch = |group: &OffsetFetchRequestGroup<'_>| {
         let topics = group
@@ -66,7 +66,7 @@ pub(super) fn kafka_offset_fetch(
     let which = request.groups.iter().enumerate().filter(|(_, group)| says_which(group));
     let wish = Wish::FetchOffsets(which.map(|(position, group)| (position, fetch(group))).collect());
     let groups = request.groups.iter().map(|group| group.group_id.to_owned());
-    kafka_ask_about_groups(host, context, wish, false, groups, effects)
+    kafka_query_groups(host, context, wish, false, groups, effects)
 }
 
 /// Collects the partitions by topic, without duplicates.

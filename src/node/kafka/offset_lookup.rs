@@ -19,7 +19,7 @@ use super::form::Kept;
 use super::topics::requested_topic;
 use super::topics::{NO_TOPIC, Seen, Topics};
 use super::{Asked, Closing};
-use crate::data::{OffsetWanted, Position};
+use crate::data::{OffsetLookup, Position};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
@@ -48,7 +48,7 @@ pub(super) struct Sought {
     topic: TopicId,
     places: vec::IntoIter<Place>,
     topics: Topics,
-    wanted: Vec<OffsetWanted>,
+    wanted: Vec<OffsetLookup>,
     /// The partitions seen so far, for rejecting duplicates. `None` if duplicates are allowed.
     seen: Option<Seen>,
     pub(super) isolation: Isolation,
@@ -56,9 +56,9 @@ pub(super) struct Sought {
 
 /// The requests on one shard that were suspended because an iteration ran out of time.
 #[derive(Debug, Default)]
-pub(crate) struct Seeking(BTreeMap<ConnectionId, Sought>);
+pub(crate) struct SuspendedLookups(BTreeMap<ConnectionId, Sought>);
 
-impl Seeking {
+impl SuspendedLookups {
     /// Returns whether the next request of `connection` is a suspended one.
     pub(super) fn has_begun(&self, connection: ConnectionId) -> bool {
         self.0.contains_key(&connection)
@@ -92,7 +92,7 @@ impl Sought {
                 left.spend(PARTITION_STEPS);
                 let (place, partition) =
                     (self.wanted.len(), PartitionId::new(self.topic, PartitionIndex(index.cast_unsigned())));
-                self.wanted.push(OffsetWanted {
+                self.wanted.push(OffsetLookup {
                     partition,
                     leader_epoch: LeaderEpoch(leader_epoch),
                     position,

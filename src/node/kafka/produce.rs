@@ -12,9 +12,9 @@ use ringmain_wire::kafka::{ErrorCode as KafkaError, Records};
 
 use super::brokers::Broker;
 use super::brokers::refuse_led_elsewhere;
-use super::chunked_produce::begin_portions;
-use super::chunked_produce::needs_portions;
-use super::chunked_produce::produce_portions;
+use super::chunked_produce::begin_chunked_produce;
+use super::chunked_produce::needs_chunking;
+use super::chunked_produce::produce_chunks;
 use super::errors::code_of;
 use super::form::Kept;
 use super::respond;
@@ -47,7 +47,7 @@ pub(super) fn kafka_produce(
 ) -> Result<Flow, Closing> {
     let request: ProduceRequest<'_> = context.decode()?;
     if host.kafka_work.portions.has_begun(context.from.connection) {
-        return Ok(produce_portions(host, context, &request, effects));
+        return Ok(produce_chunks(host, context, &request, effects));
     }
     if request.transactional_id.is_some() {
         check_versions(&host.state, &host.clients, context)?;
@@ -88,9 +88,9 @@ pub(super) fn kafka_produce(
     if parts.is_empty() {
         return Ok(respond_all_refused(host, context, acks, &topics));
     }
-    if needs_portions(&host.state, &parts) {
-        begin_portions(host, context, topics, acks);
-        return Ok(produce_portions(host, context, &request, effects));
+    if needs_chunking(&host.state, &parts) {
+        begin_chunked_produce(host, context, topics, acks);
+        return Ok(produce_chunks(host, context, &request, effects));
     }
     let has_refused = parts.len() < topics.partitions();
     let form = context.keep(Kept::Produce(topics));
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_producer_that_waits_for_nothing_hears_of_errors_by_losing_its_connection() {
+    fn acks_0_producer_learns_of_errors_by_losing_its_connection() {
         let mut client = Client::new(2);
         client.create("orders", 2);
         let batch = batch(5, &["a"]);
@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_is_refused_is_told_by_its_place() {
+    fn rejected_record_is_reported_by_its_index() {
         let mut client = Client::new(1);
         let configs =
             vec![CreatableTopicConfig { name: "message.timestamp.after.max.ms", value: Some("1000") }];
@@ -423,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_that_leaves_the_time_of_its_records_open_is_corrected() {
+    fn header_without_a_max_timestamp_is_corrected() {
         let mut client = Client::new(2);
         client.create("orders", 1);
         for time in [1_000, 2_000, 3_000] {
@@ -441,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_behind_a_refused_batch_waits_for_it() {
+    fn batches_after_a_rejected_batch_wait_for_it() {
         let mut client = Client::new(3);
         let send = |client: &mut Client, index, sequence, value: &str| {
             produced(client, &request(-1, "orders", &[(index, &stamped(sequence, 1, value))]))[0]
@@ -467,7 +467,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_was_made_anew_takes_its_producers_where_they_are() {
+    fn recreated_topic_accepts_producers_at_their_current_sequence() {
         let mut client = Client::new(2);
         for sequence in [0, 2, 4] {
             client.create("orders", 1);

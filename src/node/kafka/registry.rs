@@ -439,7 +439,7 @@ const _: () = {
         let Row { api, needs, impact, .. } = &ROWS[index];
         // A broker has one log directory, so that request has nothing to change.
         let is_exempt = matches!(api, Api::AlterReplicaLogDirs);
-        assert!(!needs.is_to_change() || is_exempt || matches!(impact, Audited));
+        assert!(!needs.is_mutating() || is_exempt || matches!(impact, Audited));
         index += 1;
     }
 };

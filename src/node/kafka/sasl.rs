@@ -27,11 +27,11 @@ const FAILED: &str = "Authentication failed: Invalid username or password";
 
 /// Returns whether an API is served to clients that have not authenticated yet.
 pub(super) const fn is_allowed_unauthenticated(api: Api) -> bool {
-    matches!(api, Api::ApiVersions) || is_of_logins(api)
+    matches!(api, Api::ApiVersions) || is_sasl_api(api)
 }
 
 /// Returns whether an API exists only if authentication is enabled.
-pub(super) const fn is_of_logins(api: Api) -> bool {
+pub(super) const fn is_sasl_api(api: Api) -> bool {
     matches!(api, Api::SaslHandshake | Api::SaslAuthenticate)
 }
 
@@ -39,7 +39,7 @@ pub(super) fn kafka_sasl_handshake(
     context: &mut RequestContext<'_>,
     asked: &Asked<'_>,
 ) -> Result<Flow, Closing> {
-    if context.access.login_desk.logins.demand == Demand::Off {
+    if context.access.login_manager.logins.demand == Demand::Off {
         return Err(Closing::NotServed);
     }
     let request: SaslHandshakeRequest<'_> = asked.decode()?;
@@ -68,7 +68,7 @@ pub(super) fn kafka_sasl_authenticate(
     asked: &Asked<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    if context.access.login_desk.logins.demand == Demand::Off {
+    if context.access.login_manager.logins.demand == Demand::Off {
         return Err(Closing::NotServed);
     }
     let request: SaslAuthenticateRequest<'_> = asked.decode()?;
@@ -88,7 +88,7 @@ pub(super) fn kafka_sasl_authenticate(
         };
         return Ok(respond(context.clients, asked, &response));
     }
-    match context.go_on_with_login(asked.now.mono, asked.from, request.auth_bytes) {
+    match context.continue_login(asked.now.mono, asked.from, request.auth_bytes) {
         Ok(Step::Challenge(message)) => {
             let auth_bytes = message.as_bytes();
             Ok(respond(
@@ -116,7 +116,7 @@ pub(super) fn kafka_sasl_authenticate(
 
 /// Builds the response to a successful authentication, including when the client has to re-authenticate.
 fn authenticated_response<'a>(access: &AccessControl, auth_bytes: &'a [u8]) -> SaslAuthenticateResponse<'a> {
-    let lifetime = access.login_desk.logins.lifetime.unwrap_or_default();
+    let lifetime = access.login_manager.logins.lifetime.unwrap_or_default();
     let session_lifetime_ms = i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX);
     SaslAuthenticateResponse { auth_bytes, session_lifetime_ms, ..Default::default() }
 }
@@ -129,7 +129,7 @@ pub(super) fn handle_bare_sasl(
     message: &[u8],
     effects: &mut Effects<Mail>,
 ) -> Flow {
-    let answer = match context.go_on_with_login(now, from, message) {
+    let answer = match context.continue_login(now, from, message) {
         Ok(Step::Challenge(answer) | Step::Known(_, answer)) => bare(answer.as_bytes()),
         Ok(Step::Check(check)) => {
             let kept = Kept::Login { is_bare: true };
@@ -148,7 +148,7 @@ pub(super) fn handle_bare_sasl(
 }
 
 /// Responds once a plaintext password has been verified.
-pub(crate) fn answer_kafka_login(
+pub(crate) fn complete_kafka_login(
     host: &mut ShardHost,
     now: Mono,
     key: AnswerKey,
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn passwords_are_shown_on_encrypted_connections_alone() {
+    fn plaintext_passwords_are_accepted_only_on_encrypted_connections() {
         let mut client = client();
         let plain = client.node.connect(0, Listener::Kafka);
         assert_eq!(choose(&mut client, plain, 1, "PLAIN"), KafkaError::UnsupportedSaslMechanism);
@@ -352,10 +352,10 @@ mod tests {
     }
 
     #[test]
-    fn clients_log_in_again_in_time_or_are_cut_off() {
+    fn clients_reauthenticate_in_time_or_are_disconnected() {
         let mut client = client();
         let lifetime = Duration::from_secs(60);
-        client.node.shard_mut(0).access.login_desk.logins =
+        client.node.shard_mut(0).access.login_manager.logins =
             Logins::new(Demand::Required, &[7; 32]).with_lifetime(Some(lifetime));
         let [renewed, forgetful] = [0; 2].map(|shard| client.node.connect(shard, Listener::Kafka));
         for connection in [renewed, forgetful] {
@@ -391,9 +391,9 @@ mod tests {
     }
 
     #[test]
-    fn who_has_logged_in_is_told_when_to_do_so_again() {
+    fn authenticated_client_gets_its_session_lifetime() {
         let mut client = client();
-        client.node.shard_mut(0).access.login_desk.logins =
+        client.node.shard_mut(0).access.login_manager.logins =
             Logins::new(Demand::Required, &[7; 32]).with_lifetime(Some(Duration::from_secs(60)));
         let connection = client.node.connect(0, Listener::KafkaTls);
         assert_eq!(choose(&mut client, connection, 1, "PLAIN"), KafkaError::None);
@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_says_who_a_client_is_that_has_not_logged_in() {
+    fn certificate_identifies_a_client_without_sasl() {
         let now = TimestampMs(1_800_000_000_000).into();
         let (authority, _) = Authority::make("test", now);
         let shown = |name: &str| {
@@ -417,7 +417,7 @@ mod tests {
         for demand in [Demand::Optional, Demand::Required] {
             let mut client = client();
             let rules = UserRules::parse("RULE:CN=(b.*)/$1/").unwrap();
-            client.node.shard_mut(0).access.login_desk.logins =
+            client.node.shard_mut(0).access.login_manager.logins =
                 Logins::new(demand, &[7; 32]).with_certificates(Some(rules));
             let [bob, undescribed, without] = [shown("bob"), shown("ann"), Encryption::default()]
                 .map(|encryption| client.node.accept(0, Listener::KafkaTls, Some(encryption)));
@@ -428,7 +428,7 @@ mod tests {
 
             assert!(is_served(&mut client, bob));
             assert!(!is_served(&mut client, undescribed) && client.node.is_closed(undescribed));
-            assert_eq!(client.node.shard(0).access.login_desk.failed(), 1, "it is told why");
+            assert_eq!(client.node.shard(0).access.login_manager.failed(), 1, "it is told why");
             // A login does as well, and goes before a certificate.
             for connection in [without, bob] {
                 assert_eq!(scram(&mut client, connection, "ann", "pencil"), Ok(()));
@@ -443,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn old_clients_send_their_messages_as_they_are() {
+    fn old_clients_send_unwrapped_sasl_messages() {
         let mut client = client();
         let old = client.node.connect(0, Listener::KafkaTls);
         assert_eq!(choose(&mut client, old, 0, "PLAIN"), KafkaError::None);
@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn where_nobody_logs_in_there_is_no_way_to() {
+    fn sasl_is_unavailable_when_authentication_is_disabled() {
         let mut client = Client::new(1);
         let connection = client.connection(0);
         client.send(connection, 1, &SaslHandshakeRequest { mechanism: "PLAIN" });

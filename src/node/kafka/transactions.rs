@@ -6,7 +6,7 @@ use ringmain_wire::ids::{ProducerEpoch, ProducerId};
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::add_offsets_to_txn::AddOffsetsToTxnResponse;
 use ringmain_wire::native::transactions::{Incarnation, TransactionErrorCode as Code};
-use ringmain_wire::peer::TransactionAnswer as Answer;
+use ringmain_wire::peer::TransactionReply as Answer;
 
 use super::form::{Form, Kept};
 use super::{Asked, Closing, describe_transactions, end_txn, init_producer_id, write_txn_markers};
@@ -45,7 +45,7 @@ pub(super) fn check_versions(
 }
 
 /// Forwards a request to the transaction coordinator. The client gets its response once the coordinator has responded.
-pub(super) fn kafka_ask_transaction(
+pub(super) fn kafka_forward_to_transaction(
     host: &mut ShardHost,
     context: &Asked<'_>,
     kept: Kept,

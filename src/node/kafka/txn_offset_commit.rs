@@ -9,7 +9,7 @@ use ringmain_wire::kafka::txn_offset_commit::{
     TxnOffsetCommitResponseTopic,
 };
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
-use ringmain_wire::peer::TransactionAnswer as Answer;
+use ringmain_wire::peer::TransactionReply as Answer;
 
 use super::form::Kept;
 use super::groups::refuse_group;

@@ -114,7 +114,7 @@ pub(super) fn kafka_alter_users(
         let refused = match changes {
             Ok(logins) => {
                 let name = name.to_owned();
-                let chance = host.access.login_desk.logins.nonces.draw().into_bytes();
+                let chance = host.access.login_manager.logins.nonces.draw().into_bytes();
                 let alter = AlterUser { name, must_exist: true, logins, chance, ..AlterUser::default() };
                 commands.push_back(Command::AlterUser(alter));
                 None
@@ -124,7 +124,7 @@ pub(super) fn kafka_alter_users(
         changing.push((name.to_owned(), refused));
     }
     let form = context.keep(Kept::AlterUsers(Changing(changing)));
-    Ok(host.ask_controller(context.from, form, commands, effects))
+    Ok(host.submit_to_controller(context.from, form, commands, effects))
 }
 
 impl Changing {
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_client_could_log_in_with_is_refused() {
+    fn unusable_credentials_are_refused() {
         let mut client = Client::new(1);
         let mut code = |upsertion| alter(&mut client, vec![], vec![upsertion])[0];
         assert_eq!(code(upsertion("", 1)), KafkaError::UnacceptableCredential);

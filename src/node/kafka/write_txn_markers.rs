@@ -11,7 +11,7 @@ use ringmain_wire::kafka::write_txn_markers::{
     WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
-use ringmain_wire::peer::TransactionAnswer as Answer;
+use ringmain_wire::peer::TransactionReply as Answer;
 
 use super::form::Kept;
 use super::needs::is_permitted;

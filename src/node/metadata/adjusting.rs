@@ -29,13 +29,13 @@ struct Part {
 
 /// The partitions still to be adjusted, in the order in which the changes were decided.
 #[derive(Debug, Default)]
-pub(crate) struct Adjusting {
+pub(crate) struct PendingAdjustments {
     left: VecDeque<Part>,
     /// The controller is waiting for the queue to drain.
     is_awaited: bool,
 }
 
-impl Adjusting {
+impl PendingAdjustments {
     /// Returns an immediate deadline if any partition is queued.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         (!self.left.is_empty()).then_some(Mono(0))
@@ -89,22 +89,22 @@ impl ShardHost {
             self.metadata_work.adjusting.push(first.topic, first.index.get()..last.index.get() + 1, true);
         }
         let mut left = self.clients.turns.left();
-        self.go_on_adjusting(&mut left);
+        self.continue_adjusting(&mut left);
         self.clients.turns.set_left(left);
     }
 
     /// Continues adjusting the queued partitions.
     pub(crate) fn poll_adjusting(&mut self, effects: &mut Effects<Mail>) {
-        self.go_on_adjusting(&mut Allowance::new(self.clients.turns.steps()));
+        self.continue_adjusting(&mut Allowance::new(self.clients.turns.steps()));
         if self.metadata_work.adjusting.left.is_empty()
             && core::mem::take(&mut self.metadata_work.adjusting.is_awaited)
         {
-            self.tell_applied(effects);
+            self.report_applied(effects);
         }
     }
 
     /// Reports to the controller that this shard has applied the current change. The report is deferred until all partitions are adjusted.
-    pub(super) fn tell_applied(&mut self, effects: &mut Effects<Mail>) {
+    pub(super) fn report_applied(&mut self, effects: &mut Effects<Mail>) {
         if !self.metadata_work.adjusting.left.is_empty() {
             self.metadata_work.adjusting.is_awaited = true;
         } else if self.state.identity.shard == ShardId(0) {
@@ -127,7 +127,7 @@ impl ShardHost {
         }
     }
 
-    fn go_on_adjusting(&mut self, left: &mut Allowance) {
+    fn continue_adjusting(&mut self, left: &mut Allowance) {
         while left.is_left()
             && let Some(part) = self.metadata_work.adjusting.take_next()
         {
@@ -145,7 +145,7 @@ impl ShardHost {
         let here: Vec<PartitionId> =
             ids.filter(|&id| self.state.owner(id) == self.state.identity.shard).collect();
         if part.are_new {
-            here.iter().for_each(|&id| self.take_up(id));
+            here.iter().for_each(|&id| self.set_up_partition(id));
         }
         self.state.set_limits_of(part.topic, &here);
         here.len()

@@ -27,10 +27,14 @@ impl Leaving {
 
 impl ShardHost {
     /// Queues the partitions of a deleted topic and removes as many as this iteration has time for.
-    pub(crate) fn leave_partitions(&mut self, partitions: Vec<PartitionId>, effects: &mut Effects<Mail>) {
+    pub(crate) fn queue_partition_removal(
+        &mut self,
+        partitions: Vec<PartitionId>,
+        effects: &mut Effects<Mail>,
+    ) {
         self.metadata_work.leaving.0.extend(partitions);
         let mut left = self.clients.turns.left();
-        self.give_partitions_up(&mut left, effects);
+        self.remove_queued_partitions(&mut left, effects);
         self.clients.turns.set_left(left);
     }
 
@@ -38,10 +42,10 @@ impl ShardHost {
     pub(crate) fn poll_leaving(&mut self, effects: &mut Effects<Mail>) {
         // During shutdown, remove them all rather than leaving them to the next start.
         let steps = if self.life.is_serving() { self.clients.turns.steps() } else { usize::MAX };
-        self.give_partitions_up(&mut Allowance::new(steps), effects);
+        self.remove_queued_partitions(&mut Allowance::new(steps), effects);
     }
 
-    fn give_partitions_up(&mut self, left: &mut Allowance, effects: &mut Effects<Mail>) {
+    fn remove_queued_partitions(&mut self, left: &mut Allowance, effects: &mut Effects<Mail>) {
         while left.is_left()
             && let Some(id) = self.metadata_work.leaving.0.pop_front()
         {

@@ -8,18 +8,18 @@ use ringmain_shard::replica::LeaderChange;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{ShardId, TimestampMs};
 
-use crate::cluster::growth::GrowthPost;
+use crate::cluster::growth::GrowthMail;
 use crate::cluster::lease::LeaseStatus;
-use crate::cluster::relay::RelayPost;
+use crate::cluster::relay::RelayMail;
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
-use crate::host::outbox::Letter;
+use crate::host::outbox::MailEnvelope;
 use crate::host::peers::RequestKind;
 
 /// One message in an envelope between shards. Messages are handled in the order in which they were sent, so a shard that receives a
 /// decision has already applied the changes before it.
 #[derive(Debug)]
-pub enum MetadataPost {
+pub enum MetadataMessage {
     /// From the controller: apply this decided change. Acknowledged with [`Mail::Applied`].
     Apply {
         /// The change.
@@ -50,9 +50,9 @@ pub enum MetadataPost {
     /// From shard 0: this node's metadata lease, which covers the changes before this message.
     Lease(LeaseStatus),
     /// A message about nodes joining or leaving, or about partition reassignments.
-    Growth(GrowthPost),
+    Growth(GrowthMail),
     /// A message relayed to or from other nodes.
-    Relay(RelayPost),
+    Relay(RelayMail),
     /// The sender has released the disk space that is reserved for deletions.
     RoomGivenUp,
     /// Leader changes of the sender's partitions.
@@ -64,48 +64,48 @@ pub enum MetadataPost {
 
 impl ShardHost {
     /// Sends the queued messages. Call this at the end of an iteration, and before sending anything that depends on them.
-    pub(crate) fn poll_metadata_post(&mut self, effects: &mut Effects<Mail>) {
-        if self.state.store.poll_room_given_up() && self.life.is_serving() {
+    pub(crate) fn poll_metadata_outbox(&mut self, effects: &mut Effects<Mail>) {
+        if self.state.store.poll_reserve_released() && self.life.is_serving() {
             let others =
                 (0..self.state.identity.shards).map(ShardId).filter(|&to| to != self.state.identity.shard);
-            others.for_each(|to| self.peers.metadata_post.push(to, MetadataPost::RoomGivenUp));
+            others.for_each(|to| self.peers.metadata_outbox.push(to, MetadataMessage::RoomGivenUp));
         }
-        for (to, letter) in self.peers.metadata_post.poll_letters() {
+        for (to, letter) in self.peers.metadata_outbox.poll_envelopes() {
             effects.push(Effect::Mail { to, mail: Mail::Metadata { letter } });
         }
     }
 
     /// Handles an envelope from another shard.
-    pub(crate) fn handle_metadata_post(
+    pub(crate) fn handle_metadata_messages(
         &mut self,
         now: Mono,
         from: ShardId,
-        letter: Letter<MetadataPost>,
+        letter: MailEnvelope<MetadataMessage>,
         effects: &mut Effects<Mail>,
     ) {
-        for message in self.peers.metadata_post.open(from, letter) {
+        for message in self.peers.metadata_outbox.open(from, letter) {
             match message {
-                MetadataPost::Apply { change } => {
+                MetadataMessage::Apply { change } => {
                     self.apply(&change, effects);
-                    self.tell_applied(effects);
+                    self.report_applied(effects);
                 }
-                MetadataPost::Follow { changes } => {
+                MetadataMessage::Follow { changes } => {
                     changes.iter().for_each(|(at, change)| self.apply_late(change, *at, effects));
                 }
-                MetadataPost::Decided { request, decision } => {
+                MetadataMessage::Decided { request, decision } => {
                     self.peers.handle_over(from, RequestKind::Request);
                     self.handle_decided(request, decision, effects);
                 }
-                MetadataPost::Forgo => self.state.abandon_lost_replicas(),
-                MetadataPost::GiveUp => self.abandon_local_replicas(),
-                MetadataPost::SetBack => self.refuse_older_copy(),
-                MetadataPost::Inherit => self.state.inherit_partitions(),
-                MetadataPost::Current => self.state.note_current(),
-                MetadataPost::Lease(status) => self.handle_lease_status(status, effects),
-                MetadataPost::Growth(message) => self.handle_growth_post(now, from, message, effects),
-                MetadataPost::Relay(message) => self.handle_relay_post(now, message),
-                MetadataPost::RoomGivenUp => self.state.store.note_room_given_up(now),
-                MetadataPost::Leaders { changes } => self.note_leaders(&changes),
+                MetadataMessage::Forgo => self.state.abandon_lost_replicas(),
+                MetadataMessage::GiveUp => self.abandon_local_replicas(),
+                MetadataMessage::SetBack => self.refuse_older_copy(),
+                MetadataMessage::Inherit => self.state.inherit_partitions(),
+                MetadataMessage::Current => self.state.note_current(),
+                MetadataMessage::Lease(status) => self.handle_lease_status(status, effects),
+                MetadataMessage::Growth(message) => self.handle_growth_mail(now, from, message, effects),
+                MetadataMessage::Relay(message) => self.handle_relay_mail(now, message),
+                MetadataMessage::RoomGivenUp => self.state.store.note_reserve_released(now),
+                MetadataMessage::Leaders { changes } => self.note_leaders(&changes),
             }
         }
     }

@@ -15,14 +15,14 @@ pub(super) fn revoke(host: &mut ShardHost, change: &Change, effects: &mut Effect
             let has_other_password = before.logins != user.logins;
             void_fetches(host, Some(name), effects);
             if has_other_password {
-                host.cut_off_user(name, effects);
+                host.disconnect_user(name, effects);
             }
         }
         Change::AlterAcls(alter) => {
             let only_permits = alter.remove.is_empty()
                 && alter.trial.is_none()
                 && alter.add.iter().all(|acl| acl.is_allowed);
-            if !only_permits && host.access.login_desk.logins.demand != Demand::Off {
+            if !only_permits && host.access.login_manager.logins.demand != Demand::Off {
                 void_fetches(host, None, effects);
             }
         }

@@ -14,7 +14,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::batch::{BatchBuilder, BatchHeader, Codec};
 use ringmain_wire::ids::{PartitionId, ShardId, TimestampMs};
 
-use super::messages::MetadataPost;
+use super::messages::MetadataMessage;
 use super::revocation::revoke;
 use crate::cluster::growth::placing::log_unavailable_nodes;
 use crate::host::ShardHost;
@@ -33,7 +33,7 @@ const DECISION_STEPS: usize = 4;
 
 /// The controller commands of one client request, and their progress.
 #[derive(Debug)]
-pub(crate) struct Deciding {
+pub(crate) struct PendingCommands {
     reply: Reply,
     /// Kept here, because the remaining commands are carried out even if the client disconnects.
     from: Requester,
@@ -46,7 +46,7 @@ pub(crate) struct Deciding {
 
 impl ShardHost {
     /// Sends the commands of a client of this shard to the controller, one at a time. Each gets its own decision.
-    pub(crate) fn ask_controller(
+    pub(crate) fn submit_to_controller(
         &mut self,
         from: &Requester,
         form: Form,
@@ -61,11 +61,14 @@ impl ShardHost {
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         let reply = Reply { key: connection.reserve_answer(), form };
         let (from, change) = (from.clone(), PendingChange::default());
-        self.go_on_deciding(Deciding { reply, from, left: commands, decided: Vec::new(), change }, effects);
+        self.submit_next_command(
+            PendingCommands { reply, from, left: commands, decided: Vec::new(), change },
+            effects,
+        );
         Flow::Next
     }
 
-    fn go_on_deciding(&mut self, mut pending: Deciding, effects: &mut Effects<Mail>) {
+    fn submit_next_command(&mut self, mut pending: PendingCommands, effects: &mut Effects<Mail>) {
         while let Some(command) = pending.left.pop_front() {
             if let Some(refusal) = refuse_command(self.authorizer(), &pending.from, &command) {
                 pending.decided.push(Err(refusal));
@@ -93,10 +96,10 @@ impl ShardHost {
                 self.access.audit.finish(core::mem::take(&mut pending.change), outcome);
                 pending.decided.push(decision);
                 // The response that delivered the decision has freed the capacity for another request.
-                self.go_on_deciding(pending, effects);
+                self.submit_next_command(pending, effects);
             }
             Some(Waiting::PeerDecision { peer, request }) => {
-                self.state.answer_decision_of_peer(peer, request, decision);
+                self.state.send_decision_to_peer(peer, request, decision);
             }
             Some(Waiting::Admission(admitting)) => self.state.handle_admission(&admitting, decision, effects),
             Some(Waiting::Steward) => self.state.handle_steward_decided(&decision),
@@ -108,12 +111,12 @@ impl ShardHost {
     }
 
     /// On shard 0: fails the waiting commands if the disk has been too full to log a change for a long time.
-    pub(crate) fn answer_changes_without_room(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        if self.state.store.is_log_held_up_for_long(now) {
+    pub(crate) fn fail_changes_on_full_disk(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        if self.state.store.is_log_stalled_too_long(now) {
             let decisions: Vec<_> =
                 self.state.controller.iter_mut().flat_map(Controller::give_up_waiting).collect();
             for (origin, decision) in decisions {
-                self.tell_decision(origin, decision, effects);
+                self.send_decision(origin, decision, effects);
             }
         }
     }
@@ -138,7 +141,7 @@ impl ShardHost {
                     log_unavailable_nodes(self, &change);
                     self.log_change(now, &change, effects);
                 }
-                Step::Answer(origin, decision) => self.tell_decision(origin, decision, effects),
+                Step::Answer(origin, decision) => self.send_decision(origin, decision, effects),
             }
         }
     }
@@ -159,11 +162,11 @@ impl ShardHost {
                 self.state.note_applied(&change, logged.base_offset.plus(1));
                 self.apply(&change, effects);
                 for shard in 1..shards {
-                    let message = MetadataPost::Apply { change: change.clone() };
-                    self.peers.metadata_post.push(ShardId(shard), message);
+                    let message = MetadataMessage::Apply { change: change.clone() };
+                    self.peers.metadata_outbox.push(ShardId(shard), message);
                 }
-                self.poll_metadata_post(effects);
-                self.tell_applied(effects);
+                self.poll_metadata_outbox(effects);
+                self.report_applied(effects);
             }
             Err(code) => {
                 let failed = match code {
@@ -171,7 +174,7 @@ impl ShardHost {
                     code => controller.handle_log_failed(code),
                 };
                 if let Some((origin, decision)) = failed {
-                    self.tell_decision(origin, decision, effects);
+                    self.send_decision(origin, decision, effects);
                 }
             }
         }
@@ -185,13 +188,13 @@ impl ShardHost {
 
     /// Applies a decided change to this shard's catalog and partitions.
     pub(crate) fn apply(&mut self, change: &Change, effects: &mut Effects<Mail>) {
-        self.tell_groups(change, None);
+        self.notify_groups(change, None);
         self.follow(change, effects);
     }
 
     /// Applies a change that this node has read from the cluster's metadata log. `at` is the time at which it was decided.
     pub(crate) fn apply_late(&mut self, change: &Change, at: TimestampMs, effects: &mut Effects<Mail>) {
-        self.tell_groups(change, Some(at));
+        self.notify_groups(change, Some(at));
         self.follow(change, effects);
     }
 
@@ -202,9 +205,9 @@ impl ShardHost {
         }
         revoke(self, change, effects);
         let changes = self.state.catalog.apply(change);
-        self.state.ask_for_level();
+        self.state.require_catalog_level();
         self.adjust_partitions(change, &changes.created);
-        self.leave_partitions(changes.removed, effects);
+        self.queue_partition_removal(changes.removed, effects);
         if matches!(change, Change::Members { .. }) {
             self.state.leave_to_founder(effects);
             self.state.want_members();
@@ -247,7 +250,7 @@ impl ShardHost {
                 let failed =
                     self.state.controller.as_mut().and_then(|controller| controller.handle_log_failed(code));
                 if let Some((origin, decision)) = failed {
-                    self.tell_decision(origin, decision, effects);
+                    self.send_decision(origin, decision, effects);
                 }
             }
         }
@@ -260,16 +263,16 @@ impl ShardHost {
         }
         let finished = self.state.controller.as_mut().and_then(Controller::finish_change);
         if let Some((origin, decision)) = finished {
-            self.tell_decision(origin, decision, effects);
+            self.send_decision(origin, decision, effects);
         }
     }
 
-    pub(crate) fn tell_decision(&mut self, origin: Origin, decision: Decision, effects: &mut Effects<Mail>) {
+    pub(crate) fn send_decision(&mut self, origin: Origin, decision: Decision, effects: &mut Effects<Mail>) {
         let Origin { shard, request } = origin;
         if shard == self.state.identity.shard {
             self.handle_decided(request, decision, effects);
         } else {
-            self.peers.metadata_post.push(shard, MetadataPost::Decided { request, decision });
+            self.peers.metadata_outbox.push(shard, MetadataMessage::Decided { request, decision });
         }
     }
 }

@@ -4,7 +4,7 @@
 use core::time::Duration;
 
 use ringmain_access::gateway_auth::GATEWAY_NAME;
-use ringmain_access::wrong_port::{KNOWN_BY_BYTES, Speech};
+use ringmain_access::wrong_port::{ClientProtocol, PROTOCOL_PREFIX_BYTES};
 use ringmain_shard::time::Now;
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::{FIRST_BYTES, Frame, PROTOCOL_VERSION};
@@ -21,8 +21,13 @@ use crate::host::views::RequestContext;
 
 /// Closes a connection whose client uses another protocol. No response is sent: a Kafka client would read its first bytes as a length of
 /// over a gigabyte, and allocate that much.
-pub(super) fn turn_stranger_away(clients: &mut Clients, now: Now, from: &Requester, bytes: &[u8]) -> bool {
-    if bytes.len() < KNOWN_BY_BYTES || bytes.starts_with(&FIRST_BYTES) {
+pub(super) fn reject_foreign_protocol(
+    clients: &mut Clients,
+    now: Now,
+    from: &Requester,
+    bytes: &[u8],
+) -> bool {
+    if bytes.len() < PROTOCOL_PREFIX_BYTES || bytes.starts_with(&FIRST_BYTES) {
         return false;
     }
     let Some(connection) = clients.connections.get_mut(&from.connection) else { return false };
@@ -30,9 +35,9 @@ pub(super) fn turn_stranger_away(clients: &mut Clients, now: Now, from: &Request
         return false;
     }
     connection.close();
-    match Speech::of(bytes) {
+    match ClientProtocol::of(bytes) {
         Some(spoken) => {
-            clients.wrong_ports.tell(Duration::from_nanos(now.mono.0), Speech::Native, spoken);
+            clients.wrong_ports.tell(Duration::from_nanos(now.mono.0), ClientProtocol::Native, spoken);
         }
         None => {
             let connection = from.connection;
@@ -43,13 +48,13 @@ pub(super) fn turn_stranger_away(clients: &mut Clients, now: Now, from: &Request
 }
 
 /// If a connection is over a limit, tells the client which limit and closes it. Returns whether it was.
-pub(super) fn turn_unseated_away(
+pub(super) fn reject_over_limit(
     context: &mut RequestContext<'_>,
     now: Now,
     from: &Requester,
     frame: &Frame<'_>,
 ) -> bool {
-    let Some(full) = context.access.login_desk.seating.turn_away(now.mono, from) else { return false };
+    let Some(full) = context.access.login_manager.seating.turn_away(now.mono, from) else { return false };
     refuse(
         context.clients,
         from,
@@ -88,7 +93,7 @@ pub(super) fn native_hello(
         return Flow::Next;
     }
     let may_be_gateway = client_name == GATEWAY_NAME && from.is_of_this_host();
-    if !may_be_gateway && turn_unseated_away(context, now, from, frame) {
+    if !may_be_gateway && reject_over_limit(context, now, from, frame) {
         return Flow::Next;
     }
     let response = HelloResponse {
@@ -103,7 +108,7 @@ pub(super) fn native_hello(
     context.clients.connections.entry(from.connection).and_modify(Connection::greet);
     // Strip the version, so that the client's quota survives an upgrade.
     let name = client_name.strip_suffix(&client_version).and_then(|name| name.strip_suffix('/'));
-    context.clients.name_client(from.connection, name.unwrap_or(&client_name));
+    context.clients.set_client_id(from.connection, name.unwrap_or(&client_name));
     reply(context.clients, from, frame, &response)
 }
 
@@ -126,12 +131,12 @@ mod tests {
         let (native, http) = (hello(PROTOCOL_VERSION), b"GET / HTTP/1.1\r\n\r\n");
         // Shorter than the header of a native frame.
         let kafkajs = b"\0\0\0\x11\0\x12\0\x02\0\0\0\0\0\x07kafkajs";
-        let strangers: [(Listener, &[u8], Speech, Speech); 5] = [
-            (Listener::Native, kafkajs, Speech::Native, Speech::Kafka),
-            (Listener::Native, http, Speech::Native, Speech::Http),
-            (Listener::Kafka, &native, Speech::Kafka, Speech::Native),
-            (Listener::Kafka, http, Speech::Kafka, Speech::Http),
-            (Listener::KafkaTls, kafkajs, Speech::Tls, Speech::Kafka),
+        let strangers: [(Listener, &[u8], ClientProtocol, ClientProtocol); 5] = [
+            (Listener::Native, kafkajs, ClientProtocol::Native, ClientProtocol::Kafka),
+            (Listener::Native, http, ClientProtocol::Native, ClientProtocol::Http),
+            (Listener::Kafka, &native, ClientProtocol::Kafka, ClientProtocol::Native),
+            (Listener::Kafka, http, ClientProtocol::Kafka, ClientProtocol::Http),
+            (Listener::KafkaTls, kafkajs, ClientProtocol::Tls, ClientProtocol::Kafka),
         ];
         for (listener, first, served, spoken) in strangers {
             let connection = node.accept(0, listener, None);
@@ -143,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_native_client_of_another_version_is_told_so() {
+    fn native_client_of_another_version_gets_a_version_error() {
         let mut node = TestNode::new(1, |host| host);
         let connection = node.connect(0, Listener::Native);
         node.send(connection, &hello(PROTOCOL_VERSION + 1));

@@ -12,10 +12,10 @@ use ringmain_wire::native::layout::{
 
 use super::Form;
 use super::decode;
-use super::stats::native_of_first;
+use super::stats::native_query_first_shard;
 use super::topics::refuses_to_list;
 use crate::host::ShardHost;
-use crate::host::audit::tell_changed;
+use crate::host::audit::log_change;
 use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, Question};
 use crate::host::requester::Requester;
@@ -36,7 +36,7 @@ pub(super) fn native_layout(
     if with_topics && refuses_to_list(&mut host.context(), from, frame) {
         return Flow::Next;
     }
-    native_of_first(host, from, frame, Question::Layout { with_topics }, effects)
+    native_query_first_shard(host, from, frame, Question::Layout { with_topics }, effects)
 }
 
 pub(super) fn native_reassign(
@@ -80,8 +80,8 @@ pub(super) fn native_decommission(
     let Some(DecommissionRequest { node, stays, throttle }) = decode(&mut host.clients, from, frame) else {
         return Flow::Next;
     };
-    let change = match host.state.refuse_to_part_with(node).filter(|_| !stays) {
-        Some(words) => Err(host.state.refuse_to_judge().unwrap_or_else(|| invalid(words))),
+    let change = match host.state.refuse_decommission(node).filter(|_| !stays) {
+        Some(words) => Err(host.state.refuse_if_metadata_stale().unwrap_or_else(|| invalid(words))),
         None if host.state.is_all_here(&[node]) => {
             Err(invalid(format!("node {node} runs alone, and has no cluster to leave")))
         }
@@ -104,7 +104,7 @@ pub(super) fn native_recover(
             host.clients.respond_immediately(from.connection, Form::of(frame).refuse(&invalid(words)));
             return Flow::Next;
         }
-        Some(Ok(())) => tell_changed(from, "loss of replaced disks accepted"),
+        Some(Ok(())) => log_change(from, "loss of replaced disks accepted"),
         None => {}
     }
     let all: Vec<ShardId> = (0..host.state.identity.shards).map(ShardId).collect();
@@ -120,7 +120,7 @@ fn change_layout(
 ) -> Flow {
     match change {
         Ok(change) => {
-            host.ask_controller(from, Form::of(frame).into(), [Command::Layout(change)].into(), effects)
+            host.submit_to_controller(from, Form::of(frame).into(), [Command::Layout(change)].into(), effects)
         }
         Err(refusal) => {
             host.clients.respond_immediately(from.connection, Form::of(frame).refuse(&refusal));

@@ -13,7 +13,7 @@ use crate::host::incremental_responses::IncrementalResponse;
 use crate::host::requester::Requester;
 
 /// The number of ACLs listed per step.
-const ACLS_A_STEP: usize = 4;
+const ACLS_PER_STEP: usize = 4;
 
 /// A response that is being built.
 #[derive(Debug)]
@@ -33,13 +33,13 @@ impl IncrementalResponse for AclsBuilder {
         while left.is_left() {
             left.spend(1);
             let mut last = None;
-            for acl in permissions.after(self.last.as_ref()).take(ACLS_A_STEP) {
+            for acl in permissions.after(self.last.as_ref()).take(ACLS_PER_STEP) {
                 self.acls.push(acl.entry());
                 last = Some(acl);
             }
             let Some(last) = last else {
                 let (acls, trial) = (core::mem::take(&mut self.acls), permissions.trial());
-                let force = Force::of(host.access.login_desk.logins.demand, trial).number();
+                let force = Force::of(host.access.login_manager.logins.demand, trial).number();
                 return Some(vec![Segment::made(self.form.encode(&AclsResponse { acls, trial, force }))]);
             };
             self.last = Some(last.clone());

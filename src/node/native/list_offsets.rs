@@ -15,7 +15,7 @@ use super::Form;
 use super::decode;
 use super::refuse;
 use crate::data::list_offsets::Listed;
-use crate::data::{OffsetFound, OffsetWanted, Position};
+use crate::data::{OffsetFound, OffsetLookup, Position};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::error_codes::code_of;
@@ -40,7 +40,7 @@ pub(super) fn native_list_offsets(
         refuse(&mut host.clients, from, header.api, header.correlation, ErrorCode::InvalidRequest, problem);
         return Flow::Next;
     }
-    let wanted = request.parts.into_iter().map(|part| OffsetWanted {
+    let wanted = request.parts.into_iter().map(|part| OffsetLookup {
         isolation: Isolation::Committed,
         partition: PartitionId::new(part.topic, part.partition),
         leader_epoch: LeaderEpoch(-1),

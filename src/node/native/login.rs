@@ -26,7 +26,7 @@ pub(super) fn native_login(
         return Flow::Next;
     };
     let header = frame.header;
-    if context.access.login_desk.logins.demand == Demand::Off {
+    if context.access.login_manager.logins.demand == Demand::Off {
         // Without authentication the client may do everything, so this error need not be fatal for it.
         let problem = "nobody logs in to this broker; it is started without --auth";
         refuse(context.clients, from, header.api, header.correlation, ErrorCode::UnsupportedVersion, problem);
@@ -36,7 +36,7 @@ pub(super) fn native_login(
         // The first message starts the login, and the second continues it.
         context.clients.begin_login(now, from, Way::Scram(mechanism));
     }
-    match context.go_on_with_login(now, from, &message) {
+    match context.continue_login(now, from, &message) {
         Ok(Step::Challenge(message) | Step::Known(_, message)) => {
             reply(context.clients, from, frame, &LoginResponse { message: message.into_bytes() })
         }
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_to_log_in_is_served_nothing_before() {
+    fn nothing_is_served_before_required_authentication() {
         let mut node = node();
         let connection = node.greet(0);
         node.take_sent(connection);

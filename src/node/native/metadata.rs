@@ -30,7 +30,7 @@ use crate::host::views::Authorizer;
 /// Maximum number of partitions per response.
 const RESPONSE_PARTITIONS_MAX: u64 = 200_000;
 /// The number of partitions described per step.
-const PARTITIONS_A_STEP: usize = 8;
+const PARTITIONS_PER_STEP: usize = 8;
 
 /// A response that is being built.
 #[derive(Debug)]
@@ -85,10 +85,10 @@ impl MetadataBuilder {
         match left {
             Left::All(walk) => {
                 let topic = walk.next(&authorizer.state.catalog)?;
-                let is_told = !is_fenced
+                let is_reported = !is_fenced
                     && !topic.is_internal()
                     && authorizer.judge().shows(from, Resource::topic(&topic.name));
-                Some(if is_told {
+                Some(if is_reported {
                     Next::Topic(topic_metadata(authorizer.state, topic))
                 } else {
                     Next::Hidden
@@ -146,7 +146,7 @@ impl IncrementalResponse for MetadataBuilder {
                 Some(Next::Hidden) => continue,
                 Some(Next::Topic(topic)) => topic,
             };
-            left.spend(topic.partitions.len() / PARTITIONS_A_STEP);
+            left.spend(topic.partitions.len() / PARTITIONS_PER_STEP);
             self.partitions += topic.partitions.len() as u64;
             if self.is_too_much() {
                 // The remaining partitions are only counted.

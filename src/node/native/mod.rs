@@ -43,7 +43,7 @@ use crate::host::requester::Requester;
 use crate::native::fence::fence_native;
 use crate::native::fetch::native_fetch;
 use crate::native::groups::native_groups;
-use crate::native::hello::{native_hello, turn_stranger_away, turn_unseated_away};
+use crate::native::hello::{native_hello, reject_foreign_protocol, reject_over_limit};
 use crate::native::hot::native_hot;
 use crate::native::layout::{native_decommission, native_layout, native_reassign, native_recover};
 use crate::native::list_acls::native_list_acls;
@@ -55,7 +55,9 @@ use crate::native::permissions::{may_request, native_alter_acls};
 use crate::native::produce::native_produce;
 use crate::native::producer::native_init_producer;
 use crate::native::quotas::{native_alter_quota, native_list_quotas};
-use crate::native::stats::{native_describe_replicas, native_of_first, native_stats, native_topic_sizes};
+use crate::native::stats::{
+    native_describe_replicas, native_query_first_shard, native_stats, native_topic_sizes,
+};
 use crate::native::topics::{
     native_add_partitions, native_alter_topic, native_create_topic, native_delete_topic,
     native_describe_topic,
@@ -119,7 +121,7 @@ pub(crate) fn take_native_frame(
     frame_bytes_max: u32,
     effects: &mut Effects<Mail>,
 ) -> Option<(Flow, usize)> {
-    if turn_stranger_away(&mut host.clients, now, from, bytes) {
+    if reject_foreign_protocol(&mut host.clients, now, from, bytes) {
         return None;
     }
     match frame::split(bytes, frame_bytes_max) {
@@ -161,12 +163,12 @@ fn handle_native_frame(
     let is_unauthenticated = host.clients.is_unauthenticated(from);
     if is_unauthenticated
         && api != Some(Api::Vouch)
-        && turn_unseated_away(&mut host.context(), now, from, frame)
+        && reject_over_limit(&mut host.context(), now, from, frame)
     {
         return Flow::Next;
     }
     if is_unauthenticated && !matches!(api, Some(Api::Hello | Api::Login | Api::Vouch)) {
-        host.access.tell_nameless(now.mono, from);
+        host.access.log_missing_login(now.mono, from);
         let problem =
             "this broker serves nobody who has not logged in; give a user with --user and --password-file";
         refuse(&mut host.clients, from, header.api, header.correlation, ErrorCode::Unsupported, problem);
@@ -199,8 +201,8 @@ fn handle_native_frame(
         Some(Api::Fetch) => native_fetch(host, now.mono, from, frame, effects),
         Some(Api::ListOffsets) => native_list_offsets(host, from, frame, effects),
         Some(Api::Stats | Api::Stages) => native_stats(host, from, frame, effects),
-        Some(Api::DescribeCluster) => native_of_first(host, from, frame, Question::Cluster, effects),
-        Some(Api::Drivers) => native_of_first(host, from, frame, Question::Drivers, effects),
+        Some(Api::DescribeCluster) => native_query_first_shard(host, from, frame, Question::Cluster, effects),
+        Some(Api::Drivers) => native_query_first_shard(host, from, frame, Question::Drivers, effects),
         Some(Api::DescribeReplicas) => native_describe_replicas(host, from, frame, effects),
         Some(Api::TopicSizes) => native_topic_sizes(host, from, frame, effects),
         Some(Api::HotPartitions) => native_hot(host, from, frame, effects),

@@ -144,9 +144,12 @@ pub(super) fn native_alter_acls(
 ) -> Flow {
     let Some(request) = decode::<AlterAclsRequest>(&mut host.clients, from, frame) else { return Flow::Next };
     match AlterAcls::parse(request) {
-        Ok(alter) => {
-            host.ask_controller(from, Form::of(frame).into(), [Command::AlterAcls(alter)].into(), effects)
-        }
+        Ok(alter) => host.submit_to_controller(
+            from,
+            Form::of(frame).into(),
+            [Command::AlterAcls(alter)].into(),
+            effects,
+        ),
         Err(problem) => {
             let header = frame.header;
             refuse(

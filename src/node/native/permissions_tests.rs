@@ -323,7 +323,7 @@ fn each_api_needs_its_permission_and_no_other() {
 }
 
 #[test]
-fn in_a_trial_nothing_is_refused_and_all_of_it_counted() {
+fn trial_mode_denies_nothing_and_counts_every_violation() {
     let mut node = node(true);
     for (api, request, ..) in about_the_cluster() {
         assert!(!is_refused(&mut node, &request), "{api}");
@@ -356,7 +356,7 @@ fn lists_leave_out_what_may_not_be_seen() {
 }
 
 #[test]
-fn who_may_do_everything_needs_no_permission() {
+fn superuser_needs_no_acl() {
     let mut node = node(false);
     let user = User { is_super: true, ..User::default() };
     node.apply(&Change::SetUser { name: "root".to_owned(), user, secret: Secret::default() });

@@ -36,7 +36,7 @@ pub(super) fn native_alter_quota(
     match AlterQuota::parse(&request) {
         Ok(alter) => {
             let commands = [Command::AlterQuota(alter)].into();
-            host.ask_controller(from, Form::of(frame).into(), commands, effects)
+            host.submit_to_controller(from, Form::of(frame).into(), commands, effects)
         }
         Err(problem) => {
             let header = frame.header;
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_created_too_many_partitions_is_to_ask_again_later() {
+    fn client_over_its_partition_quota_must_retry_later() {
         let (mut node, connection) = limited("controller_mutation_rate", 1.0);
         for expected in [ErrorCode::OverBudget, ErrorCode::None] {
             node.send(connection, &request(Api::CreateTopic, &CreateTopicRequest::new("more", 1), &[]));

@@ -52,7 +52,7 @@ pub(super) fn native_stats(
 }
 
 /// Serves a cluster-wide query from the first shard.
-pub(super) fn native_of_first(
+pub(super) fn native_query_first_shard(
     host: &mut ShardHost,
     from: &Requester,
     frame: &Frame<'_>,

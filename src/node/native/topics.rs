@@ -115,7 +115,7 @@ pub(super) fn native_alter_topic(
         return Flow::Next;
     }
     let command = Command::Alter(AlterTopic { name, set, unset, ..AlterTopic::default() });
-    host.ask_controller(from, Form::of(frame).into(), [command].into(), effects)
+    host.submit_to_controller(from, Form::of(frame).into(), [command].into(), effects)
 }
 
 pub(super) fn native_add_partitions(
@@ -164,7 +164,7 @@ fn change_partitions(
 ) -> Flow {
     let mut mutations = host.mutations(now, from, true);
     if mutations.admit(&host.state.catalog, &command) {
-        return host.ask_for_mutations(from, Form::of(frame).into(), [command].into(), &mutations, effects);
+        return host.submit_mutations(from, Form::of(frame).into(), [command].into(), &mutations, effects);
     }
     host.throttling.note_refused();
     let problem = "the quota for creating and deleting partitions is used up; try again later, and see `ringmain quota list`";
@@ -333,20 +333,24 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_is_said_to_be_missing_only_by_a_node_that_knows_all_of_its_cluster() {
-        let ask_again = [Some(ErrorCode::NotLeader); 2];
-        assert_eq!(answers(false, None, false), ask_again);
+    fn topic_is_reported_missing_only_by_a_node_with_current_metadata() {
+        let prompt_leader_resend = [Some(ErrorCode::NotLeader); 2];
+        assert_eq!(answers(false, None, false), prompt_leader_resend);
         assert_eq!(
             answers(true, None, false),
-            ask_again,
+            prompt_leader_resend,
             "it may have been created while this node was away"
         );
-        assert_eq!(answers(true, Some(NodeId(2)), false), ask_again, "what was created is still to come");
+        assert_eq!(
+            answers(true, Some(NodeId(2)), false),
+            prompt_leader_resend,
+            "what was created is still to come"
+        );
         assert_eq!(answers(true, Some(NodeId(2)), true), [Some(ErrorCode::UnknownTopicOrPartition); 2]);
     }
 
     #[test]
-    fn a_node_that_stood_still_does_not_deny_topics_that_were_created_meanwhile() {
+    fn paused_node_does_not_deny_topics_created_during_the_pause() {
         let mut node = node_with(true, Some(NodeId(2)), true);
         let connection = greet(&mut node);
         let told = [0, 1_000, 400, 400].map(|millis| {
@@ -354,8 +358,8 @@ mod tests {
             let body = DescribeTopicRequest { name: "orders".to_owned() };
             ask(&mut node, connection, Api::DescribeTopic, &body)
         });
-        let (unknown, ask_again) = (ErrorCode::UnknownTopicOrPartition, ErrorCode::NotLeader);
-        assert_eq!(told, [unknown, ask_again, ask_again, unknown].map(Some));
+        let (unknown, prompt_leader_resend) = (ErrorCode::UnknownTopicOrPartition, ErrorCode::NotLeader);
+        assert_eq!(told, [unknown, prompt_leader_resend, prompt_leader_resend, unknown].map(Some));
     }
 
     #[test]
@@ -379,9 +383,9 @@ mod tests {
             let (partition, epoch) = (PartitionId::METADATA, LeaderEpoch(4));
             node.shard_mut(0).note_leaders(&[LeaderChange { partition, epoch, leader }]);
         };
-        let ask_again = [ErrorCode::NotLeader, ErrorCode::NotLeader, ErrorCode::None].map(Some);
+        let prompt_leader_resend = [ErrorCode::NotLeader, ErrorCode::NotLeader, ErrorCode::None].map(Some);
         let listed = [Some(ErrorCode::None); 3];
-        assert_eq!(told(&mut node), ask_again, "its peers may have topics");
+        assert_eq!(told(&mut node), prompt_leader_resend, "its peers may have topics");
         node.apply(&Change::CreateTopic {
             id: TopicId([1; 16]),
             name: "orders".to_owned(),
@@ -396,16 +400,16 @@ mod tests {
             "it has them from running alone, and its peers are still to come"
         );
         hear(&mut node, Some(NodeId(2)));
-        assert_eq!(told(&mut node), ask_again, "others are in a cluster already");
+        assert_eq!(told(&mut node), prompt_leader_resend, "others are in a cluster already");
         let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
         node.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
-        assert_eq!(told(&mut node), ask_again, "what was created is still to come");
+        assert_eq!(told(&mut node), prompt_leader_resend, "what was created is still to come");
         node.shard_mut(0).state.note_current();
         assert_eq!(told(&mut node), listed);
         hear(&mut node, None);
         assert_eq!(told(&mut node), listed, "nobody is heard who has decided anything since");
         hear(&mut node, Some(NodeId(2)));
-        assert_eq!(told(&mut node), ask_again, "somebody is who may have");
+        assert_eq!(told(&mut node), prompt_leader_resend, "somebody is who may have");
     }
 
     #[test]

@@ -15,7 +15,7 @@ use ringmain_wire::native::transactions::{
     InitTransactionsRequest, ListTransactionsRequest, ListTransactionsResponse, ProduceInTransactionRequest,
     TransactionDescription, TransactionErrorCode as Code, TransactionResponse,
 };
-use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionWish as Wish};
+use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Wish};
 
 use super::decode;
 use super::permissions::authorize_group_request;
@@ -34,14 +34,14 @@ pub(super) fn native_init_transactions(host: &mut ShardHost, from: &Requester, f
     let Some(InitTransactionsRequest { id, timeout_ms }) = decode(&mut host.clients, from, frame) else {
         return Flow::Next;
     };
-    native_wish(host, from, frame, &id, Wish::Init { timeout_ms, held: None })
+    native_transaction_action(host, from, frame, &id, Wish::Init { timeout_ms, held: None })
 }
 
 pub(super) fn native_end_transaction(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
     let Some(EndTransactionRequest { id, holder, commits }) = decode(&mut host.clients, from, frame) else {
         return Flow::Next;
     };
-    native_wish(host, from, frame, &id, Wish::End { holder, commits, raises_epoch: true })
+    native_transaction_action(host, from, frame, &id, Wish::End { holder, commits, raises_epoch: true })
 }
 
 pub(super) fn native_abort_transaction(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
@@ -64,7 +64,7 @@ pub(super) fn native_abort_transaction(host: &mut ShardHost, from: &Requester, f
             return Flow::Next;
         }
     };
-    native_wish(host, from, frame, &id, action)
+    native_transaction_action(host, from, frame, &id, action)
 }
 
 pub(super) fn native_list_transactions(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
@@ -72,7 +72,7 @@ pub(super) fn native_list_transactions(host: &mut ShardHost, from: &Requester, f
         return Flow::Next;
     };
     match id {
-        Some(id) => native_wish(host, from, frame, &id, Wish::Describe),
+        Some(id) => native_transaction_action(host, from, frame, &id, Wish::Describe),
         None => host.send_transaction_requests(
             from,
             Form::of(frame).into(),
@@ -82,7 +82,13 @@ pub(super) fn native_list_transactions(host: &mut ShardHost, from: &Requester, f
     }
 }
 
-fn native_wish(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>, id: &str, action: Wish) -> Flow {
+fn native_transaction_action(
+    host: &mut ShardHost,
+    from: &Requester,
+    frame: &Frame<'_>,
+    id: &str,
+    action: Wish,
+) -> Flow {
     let operation = if action == Wish::Describe { Operation::Describe } else { Operation::Write };
     if !may(&mut host.context(), from, frame, operation, Resource::transactional_id(id)) {
         return Flow::Next;

@@ -28,9 +28,9 @@ pub(super) fn native_alter_user(
     let Some(request) = decode::<AlterUserRequest>(&mut host.clients, from, frame) else { return Flow::Next };
     match AlterUser::parse(request) {
         Ok(alter) => {
-            let chance = host.access.login_desk.logins.nonces.draw().into_bytes();
+            let chance = host.access.login_manager.logins.nonces.draw().into_bytes();
             let commands = VecDeque::from([Command::AlterUser(AlterUser { chance, ..alter })]);
-            host.ask_controller(from, Form::of(frame).into(), commands, effects)
+            host.submit_to_controller(from, Form::of(frame).into(), commands, effects)
         }
         Err(problem) => {
             let header = frame.header;

@@ -39,8 +39,13 @@ pub(super) fn native_impersonate(
     let Some(VouchRequest { secret, caller }) = decode(context.clients, from, frame) else {
         return Flow::Next;
     };
-    let stamp =
-        context.access.login_desk.logins.voucher.as_ref().and_then(|voucher| voucher.check_proof(&secret.0));
+    let stamp = context
+        .access
+        .login_manager
+        .logins
+        .voucher
+        .as_ref()
+        .and_then(|voucher| voucher.check_proof(&secret.0));
     let impersonated = if let Some(stamp) = stamp {
         match caller {
             None => Ok((None, None, None)),
@@ -65,7 +70,7 @@ pub(super) fn native_impersonate(
         Ok((address, user, session)) => {
             let connection = context.clients.connections.entry(from.connection);
             connection.and_modify(|connection| connection.vouch(address, user, session));
-            context.access.login_desk.seating.handle_vouched(from.connection);
+            context.access.login_manager.seating.handle_gateway_verified(from.connection);
             reply(context.clients, from, frame, &())
         }
         Err((code, problem)) => {
@@ -85,7 +90,7 @@ fn check_impersonated_user(
 ) -> Result<(), Refusal> {
     let is_served = match user {
         Some(name) => login_stamp(authorizer, name).is_some_and(|current| current.0 == stamp),
-        None => authorizer.access.login_desk.logins.demand != Demand::Required,
+        None => authorizer.access.login_manager.logins.demand != Demand::Required,
     };
     match is_served {
         true => Ok(()),
@@ -125,7 +130,7 @@ pub(super) fn native_check_password(
             &CheckPasswordResponse { stamp: stamp.unwrap_or_default() },
         );
     }
-    let caller = from.clone().asking_for(address_of(address));
+    let caller = from.clone().on_behalf_of_address(address_of(address));
     let checked = match str::from_utf8(&password.0) {
         // The caller logged in earlier, and the user's credentials have changed since.
         Ok("") if stamp.is_some() && context.state.may_lack_topics() => Err(Refusal::NotNow),
@@ -273,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_a_certificate_needs_no_record() {
+    fn certificate_user_needs_no_user_record() {
         let mut node = node();
         let connection = vouch(&mut node, SECRET, Some(Some("CN=eve"))).unwrap();
         assert_eq!(node.shard(0).clients.connections[&connection].client().user.as_deref(), Some("CN=eve"));
@@ -298,7 +303,7 @@ mod tests {
         for password in ["pen", "", "pen\0cil"] {
             assert_eq!(ask(&mut node, of_node, Api::CheckPassword, &check(password)), wrong, "{password:?}");
         }
-        assert_eq!(node.shard(0).access.login_desk.failed(), 3);
+        assert_eq!(node.shard(0).access.login_manager.failed(), 3);
         assert!(!node.is_closed(of_node), "others ask there, too");
         let stamp = login_stamp(node.shard(0).authorizer(), "ann");
         let known = CheckPasswordRequest { stamp, ..check("") };
@@ -309,6 +314,6 @@ mod tests {
         let kept = Credentials::of_password(Mechanism::Sha256, "pencil", b"other".to_vec(), 4_096).unwrap();
         set(&mut node, User { is_super: true, logins: [(Mechanism::Sha256, kept)].into() });
         assert_eq!(ask(&mut node, of_node, Api::CheckPassword, &known), wrong, "somebody has set one anew");
-        assert_eq!(node.shard(0).access.login_desk.failed(), 3, "that is no guess");
+        assert_eq!(node.shard(0).access.login_manager.failed(), 3, "that is no guess");
     }
 }

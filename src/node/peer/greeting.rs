@@ -12,7 +12,7 @@ pub(super) const fn who(introduction: &Introduction) -> Peer {
 }
 
 /// Validates a hello. Returns the protocol version to use, at least `version_min`, or the refusal. `is_known` says which nodes are peers.
-pub(super) fn judge_hello(
+pub(super) fn validate_hello(
     this: &Introduction,
     version_min: u16,
     hello: &Hello,
@@ -47,7 +47,7 @@ pub(super) fn judge_hello(
 }
 
 /// Checks that a welcome comes from the expected peer and is compatible.
-pub(super) fn judge_welcome(this: &Introduction, to: Peer, welcome: &Welcome) -> Result<(), Refusal> {
+pub(super) fn validate_welcome(this: &Introduction, to: Peer, welcome: &Welcome) -> Result<(), Refusal> {
     let found = who(&welcome.from);
     if found != to {
         return refuse(
@@ -122,7 +122,7 @@ mod tests {
     }
 
     fn judge(hello: &Hello) -> Result<u16, (Option<Reason>, String)> {
-        let judged = judge_hello(&introduction(1, Some(7)), VERSION_MIN, hello, |node| node.get() < 4);
+        let judged = validate_hello(&introduction(1, Some(7)), VERSION_MIN, hello, |node| node.get() < 4);
         judged.map_err(|Refusal { reason, message }| (Reason::from_number(reason), message))
     }
 
@@ -156,7 +156,8 @@ mod tests {
         assert!(message.starts_with("node 2 belongs to cluster 08080808-"), "{message}");
         let newer = Hello { version_min: VERSION + 1, version_max: VERSION + 2, ..hello(2, None) };
         assert_eq!(refused(&newer).0, Some(Reason::Version));
-        let older = judge_hello(&introduction(1, Some(7)), VERSION, &hello(2, None), |_| true).unwrap_err();
+        let older =
+            validate_hello(&introduction(1, Some(7)), VERSION, &hello(2, None), |_| true).unwrap_err();
         assert_eq!(
             Reason::from_number(older.reason),
             Some(Reason::Version),
@@ -178,7 +179,8 @@ mod tests {
         let welcome = |node, cluster, version| Welcome { version, from: introduction(node, cluster) };
         let to = Peer { node: NodeId(2), shard: ShardId(0) };
         let judge = |welcome: &Welcome| {
-            judge_welcome(&this, to, welcome).map_err(|refusal| Reason::from_number(refusal.reason).unwrap())
+            validate_welcome(&this, to, welcome)
+                .map_err(|refusal| Reason::from_number(refusal.reason).unwrap())
         };
         assert_eq!(judge(&welcome(2, None, 1)), Ok(()));
         assert_eq!(judge(&welcome(3, None, 1)), Err(Reason::SomebodyElse));

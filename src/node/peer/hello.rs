@@ -7,7 +7,7 @@ use ringmain_wire::ids::ShardId;
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::{Hello, Instance, Introduction, Kind, Peer, Reason, Refusal, Welcome, encode};
 
-use super::greeting::{judge_hello, judge_welcome, remedy, who};
+use super::greeting::{remedy, validate_hello, validate_welcome, who};
 use super::incoming::GREETING_BYTES_MAX;
 use super::instances::Greeting;
 use super::members::listening_host;
@@ -15,7 +15,7 @@ use super::problems::{Party, ReportWhen};
 use super::{Arrived, Links, Loss, Sender};
 
 /// Advice for a client that connects to the peer port.
-pub(super) const PORTS_OF_CLIENTS: &str = "; clients connect to the address of --native, --kafka or --http";
+pub(super) const CLIENT_PORTS_HINT: &str = "; clients connect to the address of --native, --kafka or --http";
 
 impl Links {
     /// Handles input on an outgoing connection: the response to hello, or end of stream.
@@ -108,7 +108,8 @@ impl Links {
             self.check_former(&hello.from)?;
             self.check_not_barred(hello.from.node)?;
             self.check_claim(&hello, proof, host.as_deref())?;
-            let version = judge_hello(&self.this, self.version_min, &hello, |_| self.is_peer(&hello, proof))?;
+            let version =
+                validate_hello(&self.this, self.version_min, &hello, |_| self.is_peer(&hello, proof))?;
             self.note_proof(hello.from.node, proof, effects);
             let greeting = Greeting { from: hello.from, instance, version };
             self.check_process(now, &greeting)?;
@@ -210,7 +211,7 @@ fn read_response(this: &Introduction, to: Peer, frame: &frame::Frame<'_>) -> Res
     match Kind::from_number(frame.header.api) {
         Some(Kind::Welcome) => {
             let welcome = frame::decode::<Welcome>(frame.body).map_err(malformed)?;
-            judge_welcome(this, to, &welcome)?;
+            validate_welcome(this, to, &welcome)?;
             let instance = Instance::from_payload(frame.payload).map_err(malformed)?;
             Ok(Greeting { from: welcome.from, instance, version: welcome.version })
         }
@@ -221,7 +222,7 @@ fn read_response(this: &Introduction, to: Peer, frame: &frame::Frame<'_>) -> Res
 
 /// Returns the refusal for an incoming connection that does not begin with a node's hello.
 fn no_hello(error: &frame::FrameError) -> Refusal {
-    let message = format!("it does not speak the protocol between nodes ({error}){PORTS_OF_CLIENTS}");
+    let message = format!("it does not speak the protocol between nodes ({error}){CLIENT_PORTS_HINT}");
     Refusal { reason: 0, message }
 }
 

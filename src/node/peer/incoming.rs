@@ -15,7 +15,7 @@ use super::proof::Proof;
 /// Maximum frame size during the handshake, so that unidentified peers get no large buffers.
 pub(super) const GREETING_BYTES_MAX: u32 = 16 * 1024;
 /// The time within which a new connection must send its hello.
-const HELLO_WITHIN: Duration = Duration::from_secs(5);
+const PEER_HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 /// Frames of at least this size are received directly into a dedicated buffer.
 const LARGE_FRAME_BYTES: usize = 16 * 1024;
 
@@ -79,7 +79,7 @@ impl Incoming {
 
     /// Returns when the connection is closed if no hello has been accepted by then.
     pub(super) fn deadline(&self) -> Option<Mono> {
-        if self.from.is_none() { Some(self.heard + HELLO_WITHIN) } else { None }
+        if self.from.is_none() { Some(self.heard + PEER_HELLO_TIMEOUT) } else { None }
     }
 
     /// Returns the bytes held for incomplete frames.
@@ -108,7 +108,7 @@ impl Incoming {
         };
         let data = match kept {
             Err(bytes) => Data::Lent(bytes),
-            Ok(kept) if is_for_nothing_yet(&kept) => {
+            Ok(kept) if is_partial_frame(&kept) => {
                 self.received = kept;
                 Data::Lent(&[])
             }
@@ -147,7 +147,7 @@ impl Incoming {
 }
 
 /// Whether `bytes` hold only the beginning of a frame.
-fn is_for_nothing_yet(bytes: &[u8]) -> bool {
+fn is_partial_frame(bytes: &[u8]) -> bool {
     match FrameHeader::parse(bytes) {
         Ok(Some(header)) => {
             header.check_size(FRAME_BYTES_MAX_DEFAULT).is_ok() && header.frame_bytes() > bytes.len() as u64

@@ -14,7 +14,7 @@ use super::{LinkEvent, Loss, Peer, Unsent};
 /// Maximum bytes of frames queued for one connection; a single frame may exceed it.
 pub const QUEUE_BYTES_MAX: usize = 18 << 20;
 /// How long a peer that has accepted a connection may take to respond to hello.
-const GREETED_WITHIN: Duration = Duration::from_secs(2);
+const PEER_WELCOME_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a peer may take to read one send. After that, the connection is closed and its queue dropped.
 const TAKEN_WITHIN: Duration = Duration::from_secs(10);
 /// Maximum number of segments per send.
@@ -165,7 +165,7 @@ impl Link {
 
     /// Records that the connection is established and the handshake has begun.
     pub(super) fn handle_connected(&mut self, now: Mono, connection: ConnectionId) {
-        let until = now + GREETED_WITHIN;
+        let until = now + PEER_WELCOME_TIMEOUT;
         self.state = State::Greeting { connection, until, answer: BytesMut::new() };
         self.sending = Some(Sending { bytes: 0, until });
     }
@@ -385,8 +385,8 @@ mod tests {
         assert_eq!(events.pop_front(), Some(LinkEvent::Lost { peer: TO, loss: Loss::Silent }));
         assert_eq!(link.poll_due(late, &mut events), Some(Due::Dial));
         link.handle_connected(late, CONNECTION);
-        assert_eq!(link.deadline(), Some(late + GREETED_WITHIN));
-        assert_eq!(link.poll_due(late + GREETED_WITHIN, &mut events), Some(Due::Close(CONNECTION)));
+        assert_eq!(link.deadline(), Some(late + PEER_WELCOME_TIMEOUT));
+        assert_eq!(link.poll_due(late + PEER_WELCOME_TIMEOUT, &mut events), Some(Due::Close(CONNECTION)));
         assert!(events.is_empty(), "it was silent before");
     }
 }

@@ -128,7 +128,7 @@ impl Links {
                 .get(&node)
                 .is_some_and(|known| known.version == 0 || copy_of(known.process.disk) == disk)
             {
-                self.part_with(node, effects);
+                self.remove_peer_node(node, effects);
             }
         }
         self.roster.former = Some(former.clone());
@@ -153,7 +153,7 @@ impl Links {
         self.add(Peer { node, shard: ShardId(0) }, now);
     }
 
-    fn part_with<M>(&mut self, node: NodeId, effects: &mut Effects<M>) {
+    fn remove_peer_node<M>(&mut self, node: NodeId, effects: &mut Effects<M>) {
         self.nodes.remove(&node);
         self.problems.handle_over(node);
         self.dials.retain(|_, to| to.node != node);

@@ -50,7 +50,7 @@ use problems::{Party, Problems, ReportWhen};
 pub use proof::Proof;
 
 /// The connect timeout. A lost packet is retransmitted after a second, so a new attempt is faster than waiting.
-const DIALLED_WITHIN: Duration = Duration::from_secs(1);
+const PEER_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The default port for connections between nodes.
 pub const RPC_PORT_DEFAULT: u16 = 33_092;
@@ -285,7 +285,7 @@ impl Links {
 
     /// Describes the problem with an unknown node that is repeatedly rejected. Clients on the wrong port do not count.
     pub fn stranger(&self, now: Mono) -> Option<String> {
-        let words = self.problems.of_stranger(now)?;
+        let words = self.problems.of_unknown_node(now)?;
         Some(format!("a connection to the port for other nodes {words}"))
     }
 
@@ -395,7 +395,7 @@ impl Links {
             Some(error) => {
                 let (party, remedy) = match arrived.from {
                     Some(from) => (Party::Node(from.peer.node), ""),
-                    None => (Party::Client, hello::PORTS_OF_CLIENTS),
+                    None => (Party::Client, hello::CLIENT_PORTS_HINT),
                 };
                 let words = format!("sends data that is not of the protocol between nodes: {error}{remedy}");
                 self.tell(now, party, &words, ReportWhen::AtOnce);
@@ -509,7 +509,7 @@ impl Links {
                     let dial = DialToken(self.dialled);
                     self.dials.insert(dial, to);
                     let address = format!("{}:{port}", address.host);
-                    effects.push(Effect::Connect { dial, address, within: DIALLED_WITHIN });
+                    effects.push(Effect::Connect { dial, address, within: PEER_CONNECT_TIMEOUT });
                 }
                 Some(Due::Close(connection)) => {
                     self.outgoing.remove(&connection);

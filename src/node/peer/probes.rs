@@ -12,7 +12,7 @@ use ringmain_wire::native::frame;
 use ringmain_wire::peer::{Identify, Identity, Kind, encode};
 
 use super::instances::Verification;
-use super::{DIALLED_WITHIN, Links, Proof, host_of};
+use super::{Links, PEER_CONNECT_TIMEOUT, Proof, host_of};
 
 /// How long the response may take once the connection is established.
 const RESPONSE_WITHIN: Duration = Duration::from_secs(2);
@@ -107,7 +107,7 @@ impl Links {
             self.dialled += 1;
             let dial = DialToken(self.dialled);
             self.probes.dialling.insert(dial, purpose);
-            effects.push(Effect::Connect { dial, address, within: DIALLED_WITHIN });
+            effects.push(Effect::Connect { dial, address, within: PEER_CONNECT_TIMEOUT });
         }
     }
 

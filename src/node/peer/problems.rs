@@ -11,10 +11,10 @@ const REPEAT_EVERY: Duration = Duration::from_secs(60);
 /// Minimum interval between two different lines about one node.
 const CHANGE_EVERY: Duration = Duration::from_secs(5);
 /// Nodes that are started together find each other within this time, so transient problems are not reported earlier.
-const START_TAKES: Duration = Duration::from_secs(3);
+const STARTUP_GRACE_PERIOD: Duration = Duration::from_secs(3);
 
 /// A node that is refused retries at least this often.
-const STRANGER_COMES_WITHIN: Duration = Duration::from_secs(5);
+const UNKNOWN_NODE_RETRY_WINDOW: Duration = Duration::from_secs(5);
 
 /// The current problem of each party.
 #[derive(Debug, Default)]
@@ -67,7 +67,7 @@ impl Problems {
             words.clone_into(&mut problem.words);
         }
         let is_due = match &problem.reported {
-            None => report_when == ReportWhen::AtOnce || now.since(problem.since) >= START_TAKES,
+            None => report_when == ReportWhen::AtOnce || now.since(problem.since) >= STARTUP_GRACE_PERIOD,
             Some((at, reported)) => {
                 now.since(*at) >= if reported == words { REPEAT_EVERY } else { CHANGE_EVERY }
             }
@@ -84,11 +84,11 @@ impl Problems {
     }
 
     /// Returns the problem of an unknown node that was refused recently. Nothing signals its end, but the node retries soon while it lasts.
-    pub(super) fn of_stranger(&self, now: Mono) -> Option<&str> {
+    pub(super) fn of_unknown_node(&self, now: Mono) -> Option<&str> {
         let problem = self
             .standing
             .get(&Party::Stranger)
-            .filter(|problem| now.since(problem.met) < STRANGER_COMES_WITHIN);
+            .filter(|problem| now.since(problem.met) < UNKNOWN_NODE_RETRY_WINDOW);
         problem.map(|problem| problem.words.as_str())
     }
 
@@ -112,7 +112,7 @@ mod tests {
         assert_eq!(problems.of(NodeId(2)), Some("refused"));
         assert!(!problems.handle_over(NodeId(2)), "nobody heard of it");
         assert!(!problems.handle(START, NODE, "refused", ReportWhen::IfItLasts));
-        assert!(problems.handle(START + START_TAKES, NODE, "refused", ReportWhen::IfItLasts));
+        assert!(problems.handle(START + STARTUP_GRACE_PERIOD, NODE, "refused", ReportWhen::IfItLasts));
         assert!(problems.handle_over(NodeId(2)));
         assert_eq!(problems.of(NodeId(2)), None);
     }
@@ -124,9 +124,9 @@ mod tests {
         for somebody_else in [Party::Stranger, Party::Client] {
             assert!(problems.handle(START, somebody_else, "another cluster", ReportWhen::AtOnce));
         }
-        let stranger = |after| problems.of_stranger(START + after);
+        let stranger = |after| problems.of_unknown_node(START + after);
         assert_eq!(
-            [stranger(Duration::ZERO), stranger(STRANGER_COMES_WITHIN)],
+            [stranger(Duration::ZERO), stranger(UNKNOWN_NODE_RETRY_WINDOW)],
             [Some("another cluster"), None]
         );
         assert!(!problems.handle(START + REPEAT_EVERY / 2, NODE, "another cluster", ReportWhen::AtOnce));

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_believed_what_its_certificate_says() {
+    fn peer_identity_comes_from_its_certificate() {
         let judge =
             |proof: Proof, needs_tls| proof.check(NodeId(2), needs_tls).map_err(|refusal| refusal.message);
         assert_eq!(judge(Proof::Certificate(Some(NodeId(2))), true), Ok(()));

@@ -312,7 +312,7 @@ fn frames_of_every_size_arrive_whole_and_in_order() {
 }
 
 #[test]
-fn who_is_sent_little_comes_before_who_is_sent_much() {
+fn peers_with_little_queued_are_served_first() {
     let mut net = three();
     let (now, index) = (net.now, net.at(10));
     let links = &mut net.places[index].links;
@@ -330,7 +330,7 @@ fn who_is_sent_little_comes_before_who_is_sent_much() {
 }
 
 #[test]
-fn an_end_is_told_apart_from_silence_and_a_return_is_noticed_at_once() {
+fn close_is_distinguished_from_silence_and_reconnect_is_noticed_immediately() {
     let mut net = three();
     net.events.clear();
     net.kill(20);
@@ -373,7 +373,7 @@ fn an_end_is_told_apart_from_silence_and_a_return_is_noticed_at_once() {
 }
 
 #[test]
-fn whoever_does_not_fit_is_refused_with_a_reason_that_both_sides_know() {
+fn incompatible_peer_is_refused_with_a_reason_known_to_both_sides() {
     let mut net = three();
     // Another cluster's node 2 takes the port of this one's.
     net.kill(20);
@@ -409,7 +409,7 @@ fn three_instances() -> Net {
 }
 
 #[test]
-fn a_copy_of_a_running_node_is_never_heard_whatever_its_generation() {
+fn clone_of_a_running_node_is_never_accepted_whatever_its_generation() {
     for generation in [4, 5, 6] {
         let mut net = three_instances();
         net.events.clear();
@@ -434,7 +434,7 @@ fn a_copy_of_a_running_node_is_never_heard_whatever_its_generation() {
 }
 
 #[test]
-fn a_copy_is_refused_by_a_node_that_has_not_met_the_original_yet() {
+fn clone_is_refused_by_a_node_that_has_not_met_the_original_yet() {
     let mut net = Net::default();
     net.start_instance(3, 5, 30);
     net.start_instance(3, 6, 40);
@@ -446,7 +446,7 @@ fn a_copy_is_refused_by_a_node_that_has_not_met_the_original_yet() {
 }
 
 #[test]
-fn a_restart_or_a_move_is_accepted_at_once() {
+fn restart_or_move_is_accepted_immediately() {
     let mut net = three_instances();
     let mut port = 30;
     for (generation, next) in [(6, 30), (7, 40)] {
@@ -459,7 +459,7 @@ fn a_restart_or_a_move_is_accepted_at_once() {
 }
 
 #[test]
-fn a_node_that_cannot_be_dialled_keeps_its_place_while_it_sends() {
+fn undialable_node_stays_accepted_while_it_sends() {
     let mut net = three_instances();
     let original = net.at(30);
     net.places[original].reach = Reach::Silent;
@@ -472,7 +472,7 @@ fn a_node_that_cannot_be_dialled_keeps_its_place_while_it_sends() {
 }
 
 #[test]
-fn who_says_nothing_or_nonsense_is_cut_off_and_is_no_problem_of_the_cluster() {
+fn silent_or_invalid_peer_is_disconnected_without_a_cluster_problem() {
     let mut net = three();
     let index = net.at(10);
     let client = frame::encode(frame::Api::Hello.number(), false, 0, 0, &(), 0);

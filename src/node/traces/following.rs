@@ -30,7 +30,7 @@ pub(super) const REMEMBERED_FOR: Duration = Duration::from_secs(600);
 pub(super) const FETCHES_MAX: u8 = 16;
 /// The span of a record's first fetch is reserved with that of its batch, so that at the rate limit there are fewer traces, but complete
 /// ones.
-const SPANS_OF_RECORD: usize = 2;
+const SPANS_PER_RECORD: usize = 2;
 
 /// The sampled records of one shard. Owned by the shard and local to its core.
 #[derive(Debug)]
@@ -119,7 +119,8 @@ impl Traces {
     /// Lets `sieve` keep as many records of the next batch as the span limit allows. At the limit, no header is inspected.
     pub(crate) fn open(&mut self, now: Mono, sieve: &mut Sieve) {
         let has_room = self.waiting.len() < BATCHES_MAX;
-        sieve.room = if has_room { (self.allowance.left(now) / SPANS_OF_RECORD).min(SAMPLED_MAX) } else { 0 };
+        sieve.room =
+            if has_room { (self.allowance.left(now) / SPANS_PER_RECORD).min(SAMPLED_MAX) } else { 0 };
         self.skipped += u64::from(sieve.room == 0);
     }
 
@@ -134,7 +135,7 @@ impl Traces {
     pub(crate) fn handle_begun(&mut self, now: Mono, sieve: &mut Sieve, begun: &Begun<'_>) {
         let &Begun { ticket, partition, header, appended, is_forwarded, .. } = begun;
         let (topic, records) = (Arc::<str>::from(begun.topic), core::mem::take(&mut sieve.kept));
-        self.allowance.spend(records.len() * SPANS_OF_RECORD);
+        self.allowance.spend(records.len() * SPANS_PER_RECORD);
         if let Some((base_offset, epoch)) = appended {
             // Remember the records now rather than on completion: a fetch in the same iteration may come first.
             for &Sampled { place, parent } in &records {

@@ -106,7 +106,7 @@ fn attribute<'a>(span: &'a Value, key: &str) -> Option<&'a Value> {
 }
 
 #[test]
-fn a_sampled_record_tells_where_its_time_went() {
+fn sampled_record_shows_where_its_time_went() {
     let mut shard = Shard::new(100, 100);
     let batch = batch(40, EPOCH, &[0, 1, 2]);
     shard.traces.received = Mono(10);
@@ -141,7 +141,7 @@ fn a_sampled_record_tells_where_its_time_went() {
 }
 
 #[test]
-fn a_duplicate_and_a_refusal_say_so_and_are_never_fetched() {
+fn duplicates_and_rejections_are_marked_and_never_fetched() {
     let mut shard = Shard::new(100, 100);
     let batch = batch(0, EPOCH, &[1]);
     for result in [stored(8, true), stored(-1, true), Err(Reason::DiskFull)] {
@@ -157,7 +157,7 @@ fn a_duplicate_and_a_refusal_say_so_and_are_never_fetched() {
 }
 
 #[test]
-fn only_fetches_that_are_given_the_very_record_count() {
+fn only_fetches_that_return_the_traced_record_count() {
     let mut shard = Shard::new(100, 100);
     let (before, ours, behind) = (batch(0, EPOCH, &[0]), batch(1, EPOCH, &[1, 0]), batch(3, EPOCH, &[0]));
     shard.produce(0, 1, &ours, true);
@@ -186,7 +186,7 @@ fn above_the_limit_traces_are_fewer_and_whole() {
 }
 
 #[test]
-fn what_is_held_has_a_limit() {
+fn retained_trace_data_is_bounded() {
     let mut shard = Shard::new(1_000_000, 3);
     let one = batch(0, EPOCH, &[1]);
     (0..=BATCHES_MAX as u64).for_each(|ticket| shard.produce(0, ticket, &one, false));

@@ -4,7 +4,7 @@ use ringmain_access::audit::Description;
 use ringmain_metadata::catalog::Catalog;
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
 use ringmain_wire::peer::{
-    TransactionAnswer as Answer, TransactionQuestion as Question, TransactionWish as Wish,
+    TransactionOperation as Question, TransactionReply as Answer, TransactionalIdAction as Wish,
 };
 
 use super::Errand;

@@ -15,7 +15,8 @@ use ringmain_wire::native::frame;
 use ringmain_wire::native::groups::CommitOffsetsRequest;
 use ringmain_wire::native::transactions::{Incarnation, TransactionErrorCode as Code, TransactionTopic};
 use ringmain_wire::peer::{
-    EnrolledCommit, TransactionAnswer as Answer, TransactionQuestion as Question, TransactionWish as Wish,
+    EnrolledCommit, TransactionOperation as Question, TransactionReply as Answer,
+    TransactionalIdAction as Wish,
 };
 
 use super::{Errand, Origin, Reach, Task, audit};

@@ -7,14 +7,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::partition::Admission;
-use ringmain_shard::partition::producers::Newcomers;
+use ringmain_shard::partition::producers::NewProducerPolicy;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::Ticket;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::BatchHeader;
 use ringmain_wire::ids::{Offset, PartitionId};
 use ringmain_wire::native::transactions::{Incarnation, TransactionErrorCode as Code, TransactionTopic};
-use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionWish as Wish};
+use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Wish};
 
 use super::{Origin, Reach, Task};
 use crate::data::produce::{Begun, is_too_large};
@@ -159,7 +159,7 @@ impl ShardState {
     fn needs_enrolment(&self, partition: PartitionId, header: &BatchHeader) -> bool {
         self.store.partition(partition).is_some_and(|log| {
             log.transactions().check(header, None) == Err(Reason::NotEnrolled)
-                && matches!(log.admit(header, Newcomers::Anywhere), Admission::Append { .. })
+                && matches!(log.admit(header, NewProducerPolicy::Anywhere), Admission::Append { .. })
         })
     }
 }

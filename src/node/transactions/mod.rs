@@ -25,7 +25,7 @@ use ringmain_shard::store::{Found, MemoryOwner};
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::Marker;
 use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, ShardId};
-use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionQuestion as Question};
+use ringmain_wire::peer::{TransactionOperation as Question, TransactionReply as Answer};
 
 pub(crate) use self::clients::{Addressed, OffsetsToCommit, RequestKind};
 pub use self::gate::Sender;
@@ -97,7 +97,7 @@ enum Task {
     Ask(Origin, Errand),
     Answer(Origin, Answer),
     /// A marker is committed and has to be passed to the groups stored in its partition.
-    TellGroups(Origin, PartitionIndex, Marker),
+    NotifyGroups(Origin, PartitionIndex, Marker),
     Appended(SlotId, u64, Option<Offset>),
     Read(SlotId, Result<Found, Reason>),
 }
@@ -204,7 +204,7 @@ impl ShardHost {
             self.transactions.due = self.transactions.slots.open.values().filter_map(Slot::deadline).min();
         }
         self.poll_transactions_topic(now.mono, effects);
-        self.poll_transaction_post(effects);
+        self.poll_transaction_outbox(effects);
     }
 
     fn do_transaction_tasks(&mut self, mut now: Now, effects: &mut Effects<Mail>) {
@@ -214,9 +214,9 @@ impl ShardHost {
                     self.route_leader_request(now, origin, leader_request, effects)
                 }
                 Task::Answer(origin, answer) => self.route_response(now, origin, answer, effects),
-                Task::TellGroups(origin, partition, marker) => {
+                Task::NotifyGroups(origin, partition, marker) => {
                     let number = self.transactions.wait(origin);
-                    self.tell_groups_of_marker(now, number, partition, &marker, effects);
+                    self.notify_groups_of_marker(now, number, partition, &marker, effects);
                 }
                 Task::Appended(id, number, offset) => {
                     if let Some(coordinator) = self.transactions.slots.get(id).and_then(Slot::coordinator) {

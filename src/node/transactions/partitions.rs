@@ -11,7 +11,7 @@ use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::Marker;
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
-use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionQuestion as Question};
+use ringmain_wire::peer::{TransactionOperation as Question, TransactionReply as Answer};
 
 use super::{InStore, Origin, Reach, Sender, SlotId, Task};
 use crate::data::{Acks, Order, PartError};
@@ -22,7 +22,7 @@ use crate::host::requests::{Waiting, ticket};
 
 /// A node may learn of a topic later than of a transaction in it. So an unknown topic that it has not seen deleted counts as deleted only
 /// after this time.
-const METADATA_COMES_WITHIN: Duration = Duration::from_secs(60);
+const METADATA_CATCH_UP_TIME: Duration = Duration::from_secs(60);
 
 impl ShardHost {
     /// Sends a coordinator's marker, unless its partition has been deleted.
@@ -34,7 +34,7 @@ impl ShardHost {
         }
         let is_gone = self.state.cluster.is_none()
             || self.state.catalog.was_deleted(partition.topic)
-            || now >= since + METADATA_COMES_WITHIN && !self.state.may_lack_topics();
+            || now >= since + METADATA_CATCH_UP_TIME && !self.state.may_lack_topics();
         self.transactions.answer(origin, if is_gone { Answer::Marked } else { Code::NotLeader.into() });
     }
 
@@ -55,7 +55,7 @@ impl ShardHost {
     /// Handles a committed marker. It is confirmed only once the offsets that it commits are visible.
     fn handle_marked(&mut self, origin: Origin, partition: PartitionId, marker: Marker) {
         if self.state.keeps_groups(partition) {
-            self.transactions.tasks.push_back(Task::TellGroups(origin, partition.index, marker));
+            self.transactions.tasks.push_back(Task::NotifyGroups(origin, partition.index, marker));
         } else {
             self.transactions.answer(origin, Answer::Marked);
         }

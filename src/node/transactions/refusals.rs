@@ -7,7 +7,7 @@ use ringmain_shard::store::Ticket;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
-use ringmain_wire::peer::TransactionAnswer as Answer;
+use ringmain_wire::peer::TransactionReply as Answer;
 
 use crate::cluster::leader_confirmation::Released;
 use crate::data::produce::Begun;
@@ -19,7 +19,7 @@ use crate::host::mail::Mail;
 #[derive(Debug)]
 pub(super) enum Refusal {
     /// A coordinator's rejection, for the requester that waits under this number.
-    OfWish(u64, Answer),
+    ByCoordinator(u64, Answer),
     /// A partition's rejection of a batch.
     OfBatch(Ticket, Reason),
 }
@@ -36,8 +36,8 @@ impl ShardHost {
         if !matches!(&answer, Answer::Refused(code, _) if !code.may_pass()) {
             return self.transactions.respond_by_number(number, answer);
         }
-        if let Some(Released { answer: Refusal::OfWish(number, answer), holds }) =
-            self.hold_refusal(now, log, Refusal::OfWish(number, answer))
+        if let Some(Released { answer: Refusal::ByCoordinator(number, answer), holds }) =
+            self.hold_refusal(now, log, Refusal::ByCoordinator(number, answer))
         {
             self.transactions.respond_by_number(number, if holds { answer } else { Code::NotLeader.into() });
         }
@@ -81,7 +81,7 @@ impl ShardHost {
             is_closing,
         ) {
             match answer {
-                Refusal::OfWish(number, answer) => {
+                Refusal::ByCoordinator(number, answer) => {
                     self.transactions
                         .respond_by_number(number, if holds { answer } else { Code::NotLeader.into() });
                 }

@@ -9,15 +9,15 @@ use ringmain_wire::ids::ShardId;
 use ringmain_wire::native::frame;
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
 use ringmain_wire::peer::{
-    AskTransaction, SAFEGUARDS_VERSION, TRANSACTIONS_VERSION, TransactionAnswer as Answer,
-    TransactionAnswered, TransactionQuestion as Question, TransactionWish as Wish,
+    AskTransaction, SAFEGUARDS_VERSION, TRANSACTIONS_VERSION, TransactionAnswered,
+    TransactionOperation as Question, TransactionReply as Answer, TransactionalIdAction as Wish,
 };
 
 use super::{Errand, Origin, Reach, Slot, Task};
 use crate::cluster::remote::RemoteRequest;
 use crate::host::ShardHost;
 use crate::host::mail::Mail;
-use crate::host::outbox::Letter;
+use crate::host::outbox::MailEnvelope;
 use crate::peer::{Kind, Peer, PeerFrame, encode};
 
 /// How long another node may take to respond. This is longer than a coordinator keeps any request waiting.
@@ -130,14 +130,18 @@ impl ShardHost {
     }
 
     /// Sends the queued messages.
-    pub(super) fn poll_transaction_post(&mut self, effects: &mut Effects<Mail>) {
-        for (to, letter) in self.transactions.post.poll_letters() {
+    pub(super) fn poll_transaction_outbox(&mut self, effects: &mut Effects<Mail>) {
+        for (to, letter) in self.transactions.post.poll_envelopes() {
             effects.push(Effect::Mail { to, mail: Mail::Transactions { letter } });
         }
     }
 
     /// Handles an envelope from another shard.
-    pub(crate) fn handle_transaction_post(&mut self, from: ShardId, letter: Letter<TransactionPost>) {
+    pub(crate) fn handle_transaction_messages(
+        &mut self,
+        from: ShardId,
+        letter: MailEnvelope<TransactionPost>,
+    ) {
         for message in self.transactions.post.open(from, letter) {
             match message {
                 TransactionPost::Ask(number, leader_request) => {

@@ -13,7 +13,7 @@ use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::BatchHeader;
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
-use ringmain_wire::peer::{TransactionAnswer as Answer, TransactionWish as Wish};
+use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Wish};
 
 use super::{InStore, Origin, Task};
 use crate::coordinator_runtime::{self, LoadStep, Log, Phase, SlotId, StateMachine, owned_partitions};

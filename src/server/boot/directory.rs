@@ -117,14 +117,14 @@ pub struct DirectoryError {
 
 impl DirectoryError {
     /// Returns whether the disk is full or a disk quota is exhausted (`ENOSPC`, `EDQUOT`).
-    pub(crate) const fn is_for_room(&self) -> bool {
+    pub(crate) const fn is_out_of_space(&self) -> bool {
         const ENOSPC: i32 = 28;
         const EDQUOT: i32 = 122;
         matches!(self.errno, ENOSPC | EDQUOT)
     }
 
     /// Returns whether the device failed to return the stored data (`EIO`).
-    pub(super) const fn is_of_device(&self) -> bool {
+    pub(super) const fn is_device_error(&self) -> bool {
         const EIO: i32 = 5;
         self.errno == EIO
     }
@@ -139,12 +139,12 @@ pub(super) fn read_copy(
     buffer: &mut [u8],
 ) -> Result<(), DirectoryError> {
     match directory.read(path, position, buffer) {
-        Err(error) if error.is_of_device() => {}
+        Err(error) if error.is_device_error() => {}
         read => return read.map(drop),
     }
     for (number, block) in buffer.chunks_mut(BLOCK_BYTES).enumerate() {
         match directory.read(path, position + (number * BLOCK_BYTES) as u64, block) {
-            Err(error) if error.is_of_device() => block.fill(0xff),
+            Err(error) if error.is_device_error() => block.fill(0xff),
             read => {
                 read?;
             }

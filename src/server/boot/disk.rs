@@ -88,7 +88,7 @@ impl DataDirectory {
             }
         };
         create_durably(root).map_err(failed("create the data directory"))?;
-        if let Some(stranger) = find_stranger(root).map_err(failed("list the data directory"))? {
+        if let Some(stranger) = find_foreign_entry(root).map_err(failed("list the data directory"))? {
             return Err(LockError::Foreign { stranger });
         }
         // Lock the directory before creating the lock file. If another broker runs without that file, a new one must not look like its
@@ -249,7 +249,7 @@ fn check_locked(root: &Path, tried: Result<(), fs::TryLockError>) -> Result<(), 
 }
 
 /// Returns an entry that does not belong to a broker, in a directory that no broker has used yet.
-fn find_stranger(root: &Path) -> io::Result<Option<String>> {
+fn find_foreign_entry(root: &Path) -> io::Result<Option<String>> {
     /// The entries that a broker creates besides the superblock, and those of a new filesystem.
     const EXPECTED: &[&str] = &[
         LOCK,
@@ -441,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn a_segment_is_written_in_pieces_between_reads() {
+    fn segment_is_written_in_chunks_between_reads() {
         let (_root, mut directory) = directory();
         directory.create_directory("partitions/a").unwrap();
         let path = "partitions/a/0.log";
@@ -461,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn removing_twice_is_as_removing_once() {
+    fn removal_is_idempotent() {
         let (_root, mut directory) = directory();
         directory.create_directory("partitions/a").unwrap();
         directory.write("partitions/a/0.log", 0, b"bytes").unwrap();
@@ -492,7 +492,7 @@ mod tests {
     }
 
     #[test]
-    fn a_checkpoint_that_grows_needs_no_room() {
+    fn growing_checkpoint_needs_no_free_space() {
         let (root, mut directory) = directory();
         create_checkpoint(&mut directory).unwrap();
         let found = fs::metadata(root.path().join(CHECKPOINT)).unwrap();
@@ -500,7 +500,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_is_held_without_its_lock_file_and_until_nobody_works_in_it() {
+    fn directory_stays_locked_without_its_lock_file_until_all_work_ends() {
         let (root, running) = directory();
         fs::remove_file(root.path().join(LOCK)).unwrap();
         let is_held = |error| matches!(error, Err(LockError::Held { .. }));
@@ -525,7 +525,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_made_again_is_not_read_through_the_one_removed() {
+    fn recreated_file_is_not_read_through_the_removed_one() {
         let (_root, mut directory) = directory();
         let path = "segment";
         directory.write_deferred(path, 0, b"old").unwrap();

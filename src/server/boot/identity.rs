@@ -68,7 +68,7 @@ pub(super) fn read_slots(directory: &mut dyn ReadDirectory) -> Result<[[u8; SLOT
 /// Returns the superblock in the slots, or [`SuperblockError::Empty`] for a new directory.
 pub(super) fn find(slots: &[[u8; SLOT_BYTES]; 2]) -> Result<Superblock, SuperblockError> {
     match choose(&slots[0], &slots[1]) {
-        Err(SuperblockError::WrongMagic | SuperblockError::Damaged) if is_first_write_cut_short(slots) => {
+        Err(SuperblockError::WrongMagic | SuperblockError::Damaged) if is_first_write_torn(slots) => {
             Err(SuperblockError::Empty)
         }
         chosen => chosen,
@@ -85,7 +85,7 @@ pub(super) fn is_new(directory: &mut dyn ReadDirectory) -> bool {
 
 /// Returns whether the directory's very first write was torn, leaving only some sectors of the first slot. Nothing is logged before that
 /// write completes, so the directory counts as new. If it has logs anyway, initialization fails.
-fn is_first_write_cut_short(slots: &[[u8; SLOT_BYTES]; 2]) -> bool {
+fn is_first_write_torn(slots: &[[u8; SLOT_BYTES]; 2]) -> bool {
     /// A slot is all zeroes between the fields at its start and the checksum at its end.
     const SECTOR_BYTES: usize = 512;
     const CHECKSUM_BYTES: usize = 4;

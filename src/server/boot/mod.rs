@@ -129,7 +129,7 @@ pub struct LogName {
 }
 
 /// The remedy for a node that has lost essential data.
-const START_ANEW: &str =
+const REINITIALIZE_REMEDY: &str =
     "start the node with an empty data directory if it belongs to a cluster, or on a backup if it runs alone";
 
 /// Why a node cannot start.
@@ -187,7 +187,9 @@ impl core::fmt::Display for BootError {
                 let name = log_file_name(*generation, *log, *first_file);
                 write!(out, "replaying the log that begins with {name}: {error}")?;
                 match error {
-                    ReplayError::Read { .. } => write!(out, "; if the disk has lost it, {START_ANEW}"),
+                    ReplayError::Read { .. } => {
+                        write!(out, "; if the disk has lost it, {REINITIALIZE_REMEDY}")
+                    }
                     ReplayError::Unsupported { .. } => {
                         out.write_str("; start the newest version that has run here")
                     }
@@ -203,11 +205,11 @@ impl core::fmt::Display for BootError {
                 write!(out, "{path} is not {expected}; move it out of the data directory")
             }
             Self::MetadataDamaged => {
-                write!(out, "the metadata log is damaged, so no topic can be trusted; {START_ANEW}")
+                write!(out, "the metadata log is damaged, so no topic can be trusted; {REINITIALIZE_REMEDY}")
             }
             Self::Metadata(error) => write!(out, "the metadata log holds {error}"),
             Self::MetadataSegment(problem) => {
-                write!(out, "a segment of the metadata log is damaged ({problem}); {START_ANEW}")
+                write!(out, "a segment of the metadata log is damaged ({problem}); {REINITIALIZE_REMEDY}")
             }
             Self::MetadataBatch(error) => {
                 write!(out, "the metadata log holds a batch that cannot be read: {error}")

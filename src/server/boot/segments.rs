@@ -38,7 +38,9 @@ pub(super) fn read_all(
         let path = segment_file_name(partition.id(), extent.name());
         let mut bytes = vec![0; usize::try_from(extent.bytes).unwrap_or(usize::MAX)];
         let read = match directory.read(&path, 0, &mut bytes) {
-            Err(error) if error.is_of_device() => return Err(BootError::MetadataSegment(error.to_string())),
+            Err(error) if error.is_device_error() => {
+                return Err(BootError::MetadataSegment(error.to_string()));
+            }
             read => read?,
         };
         bytes.truncate(read);
@@ -102,7 +104,7 @@ pub(super) fn sweep<'a>(
     let is_named = |id: PartitionId, segment: SegmentName| {
         living.get(&id).is_some_and(|partition| names(partition, segment))
     };
-    let Found { unnamed, left } = find_unnamed(directory, &is_named)?;
+    let Found { unnamed, left } = find_unreferenced(directory, &is_named)?;
     for Left { path, why, .. } in &left {
         warn!(path, "{why}: it is left alone");
     }
@@ -204,12 +206,12 @@ pub(super) struct Left {
 
 /// Returns whether any partition has a segment file, referenced or not.
 pub(super) fn has_any(directory: &mut dyn ReadDirectory) -> Result<bool, BootError> {
-    let found = find_unnamed(directory, &|_, _| false)?;
+    let found = find_unreferenced(directory, &|_, _| false)?;
     Ok(found.unnamed.iter().any(|unnamed| !unnamed.files.is_empty()))
 }
 
 /// Returns all partition directories, each with the files that are unreferenced according to `is_named`.
-pub(super) fn find_unnamed(
+pub(super) fn find_unreferenced(
     directory: &mut dyn ReadDirectory,
     is_named: &dyn Fn(PartitionId, SegmentName) -> bool,
 ) -> Result<Found, BootError> {

@@ -21,7 +21,7 @@ const CONNECTIONS_EXPECTED: usize = 1_000;
 
 /// Each shard's budget of descriptors, besides its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct FileShare {
+pub(super) struct FileBudget {
     pub(super) connections_max: usize,
     /// Maximum number of segments kept open for readers.
     pub(super) segment_files_max: usize,
@@ -55,7 +55,7 @@ pub(super) fn http_connections_max() -> usize {
     usize::try_from(limit / 16).unwrap_or(usize::MAX).clamp(16, 1024)
 }
 
-impl FileShare {
+impl FileBudget {
     /// Computes the budget for a process with `limit` open files and `peers` other nodes. If descriptors are scarce, connections take
     /// priority over segments, which can be closed and reopened.
     pub(super) fn of(limit: u64, shards: u16, peers: usize) -> Self {
@@ -72,7 +72,7 @@ impl FileShare {
     }
 
     /// Warns if the open file limit is low.
-    pub(super) fn tell_if_low(self, limit: u64) {
+    pub(super) fn warn_if_low(self, limit: u64) {
         let Self { connections_max, segment_files_max } = self;
         if connections_max < CONNECTIONS_EXPECTED {
             warn!(
@@ -94,7 +94,7 @@ mod tests {
     #[test]
     fn files_have_their_share_before_connections_do_and_few_of_both_are_left_where_there_are_few() {
         let share = |limit, shards| {
-            let FileShare { connections_max, segment_files_max } = FileShare::of(limit, shards, 0);
+            let FileBudget { connections_max, segment_files_max } = FileBudget::of(limit, shards, 0);
             (connections_max, segment_files_max)
         };
         assert_eq!(share(u64::MAX, 64), (CONNECTIONS_MAX, SEGMENT_FILES_MAX));

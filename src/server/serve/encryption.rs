@@ -12,7 +12,7 @@ pub(super) fn of(tls: &Tls, logins: Demand) -> TlsConfig {
         server: Arc::clone(&nodes.server),
         client: Arc::clone(&nodes.client),
         // While a cluster migrates from plaintext to TLS, some nodes do not support TLS yet.
-        or_plainly: !tls.is_required(),
+        allows_plaintext: !tls.is_required(),
     });
     let clients = if logins == Demand::Off { tls.server() } else { tls.server_with_logins() };
     TlsConfig { clients, nodes, counters: Arc::new(TlsCounters::default()) }

@@ -134,7 +134,7 @@ impl ServeError {
                     }
                 })
             }
-            Self::Boot(BootError::Directory(error)) if error.is_for_room() => Some(
+            Self::Boot(BootError::Directory(error)) if error.is_out_of_space() => Some(
                 "make room on the disk: delete snapshots and copies that share blocks with the data directory first, because each \
                  block that is written over takes new room while there are any",
             ),

@@ -48,7 +48,7 @@ fn free_bytes() -> Option<usize> {
 }
 
 /// Returns how many shards fit in a quarter of the free memory, at least one.
-pub fn shards_with_room() -> u16 {
+pub fn shards_fitting_memory() -> u16 {
     let shards = free_bytes().map_or(FALLBACK_BYTES, |bytes| bytes / 4) / SHARD_BYTES_MIN;
     u16::try_from(shards).unwrap_or(u16::MAX).max(1)
 }
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lowest_limit_of_the_groups_around_counts() {
+    fn lowest_limit_of_the_enclosing_cgroups_applies() {
         let root = groups(&[
             ("pod/memory.max", "4294967296"),
             ("pod/broker/memory.max", "max"),
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn what_others_use_in_a_group_is_not_free_but_its_page_cache_is() {
+    fn memory_used_by_others_in_a_cgroup_is_not_free_but_page_cache_is() {
         let newer = groups(&[
             ("memory.max", "4294967296"),
             ("memory.current", "3221225472"),

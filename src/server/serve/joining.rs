@@ -25,14 +25,14 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_BYTES_MAX: u32 = 64 << 10;
 
 /// Why a node was not admitted.
-enum Unadmitted {
+enum JoinFailure {
     /// A retry may succeed.
     Retriable(String),
     /// An operator has to change something first.
     Fatal(String),
 }
 
-impl From<io::Error> for Unadmitted {
+impl From<io::Error> for JoinFailure {
     fn from(error: io::Error) -> Self {
         match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
             Some(error) => Self::Fatal(format!(
@@ -66,10 +66,10 @@ pub(super) fn ask(
                     info!("admitted as node {} by the node at {address}", admission.node);
                     return Ok(admission);
                 }
-                Err(Unadmitted::Fatal(problem)) => {
+                Err(JoinFailure::Fatal(problem)) => {
                     return Err(format!("cannot join the cluster at {address}: {problem}"));
                 }
-                Err(Unadmitted::Retriable(problem)) => problems.push(format!("{address}: {problem}")),
+                Err(JoinFailure::Retriable(problem)) => problems.push(format!("{address}: {problem}")),
             }
         }
         let waited = now().duration_since(began);
@@ -90,7 +90,7 @@ fn ask_one(
     rpc: SocketAddr,
     application: &Application,
     tls: Option<&NodeTls>,
-) -> Result<Admission, Unadmitted> {
+) -> Result<Admission, JoinFailure> {
     let mut connected = Err(io::Error::other("that name has no address"));
     for found in address.to_socket_addrs()? {
         connected = connected.or_else(|_| TcpStream::connect_timeout(&found, RESPONSE_TIMEOUT));
@@ -100,7 +100,7 @@ fn ask_one(
     if rpc.ip().is_loopback() && !there.is_loopback() {
         let problem =
             format!("its nodes would not reach this one at {rpc}; use --rpc 0.0.0.0:{}", rpc.port());
-        return Err(Unadmitted::Fatal(problem));
+        return Err(JoinFailure::Fatal(problem));
     }
     stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
     stream.set_write_timeout(Some(RESPONSE_TIMEOUT))?;
@@ -114,10 +114,10 @@ fn ask_one(
     }
 }
 
-fn exchange(stream: &mut (impl Read + Write), application: &Application) -> Result<Admission, Unadmitted> {
+fn exchange(stream: &mut (impl Read + Write), application: &Application) -> Result<Admission, JoinFailure> {
     let no_node = || {
         let problem = "no node of this release listens there for others; give the address that its ready line has behind rpc=";
-        Unadmitted::Fatal(problem.to_owned())
+        JoinFailure::Fatal(problem.to_owned())
     };
     stream.write_all(&encode(Kind::Apply, application, []).concat())?;
     stream.flush()?;
@@ -126,7 +126,7 @@ fn exchange(stream: &mut (impl Read + Write), application: &Application) -> Resu
         let Some((frame, _)) = frame::split(&response, RESPONSE_BYTES_MAX).map_err(|_| no_node())? else {
             match stream.read(&mut chunk)? {
                 0 => {
-                    return Err(Unadmitted::Retriable(
+                    return Err(JoinFailure::Retriable(
                         "it hangs up; is that the port of --rpc, and does it need TLS?".to_owned(),
                     ));
                 }
@@ -139,8 +139,8 @@ fn exchange(stream: &mut (impl Read + Write), application: &Application) -> Resu
             Some(Kind::Refusal) => {
                 let Refusal { reason, message } = frame::decode(frame.body).map_err(|_| no_node())?;
                 Err(match Reason::from_number(reason) {
-                    Some(Reason::NotYet) => Unadmitted::Retriable(message),
-                    Some(_) => Unadmitted::Fatal(message),
+                    Some(Reason::NotYet) => JoinFailure::Retriable(message),
+                    Some(_) => JoinFailure::Fatal(message),
                     None => no_node(),
                 })
             }

@@ -19,7 +19,7 @@ pub(super) fn of_shard(demand: Demand, voucher: &ImpersonationAuth) -> Result<Lo
 
 /// Returns the rules that map client certificates to users, if clients are asked for certificates.
 pub(super) fn user_rules(setup: &Setup, tls: Option<&Tls>) -> Option<UserRules> {
-    tls.filter(|tls| tls.asks_clients()).map(|_| setup.user_rules.clone().unwrap_or_default())
+    tls.filter(|tls| tls.requires_client_certificate()).map(|_| setup.user_rules.clone().unwrap_or_default())
 }
 
 /// Generates the secret that only the node's gateway and shards share.
@@ -35,7 +35,7 @@ fn draw() -> Result<[u8; 32], ServeError> {
 }
 
 /// Warns if a single node locks out all clients. A cluster member may still learn of users from other nodes.
-pub(super) fn warn_if_shut(demand: Demand, catalog: &Catalog) {
+pub(super) fn warn_if_locked_out(demand: Demand, catalog: &Catalog) {
     if demand == Demand::Required && catalog.cluster().is_none() && catalog.users().count() == 0 {
         warn!(
             "nobody can log in, for there is no user: start with --auth optional, and make one with `ringmain user create`"

@@ -100,7 +100,7 @@ fn refuse_claimed(directory: &DataDirectory, claim: &str) -> ServeError {
 
 /// The cluster settings that each shard gets besides its links.
 #[derive(Clone, Debug)]
-pub(super) struct Among {
+pub(super) struct ClusterContext {
     cluster: Option<ClusterSetup>,
     rack: Option<String>,
     /// The host that other nodes advertise to native clients for this node. If empty, they use the host at which they reach it.
@@ -111,7 +111,7 @@ pub(super) struct Among {
     is_new: bool,
 }
 
-impl Among {
+impl ClusterContext {
     /// Connects a shard to the other nodes.
     pub(super) fn link(self, host: ShardHost, links: Option<Links>, history: StartHistory) -> ShardHost {
         let Some((links, cluster)) = links.zip(self.cluster) else { return host.with_site(None, self.rack) };
@@ -129,7 +129,7 @@ impl Among {
 
 /// A node's cluster membership, once its data directory has been read.
 pub(super) struct Membership {
-    pub(super) among: Among,
+    pub(super) among: ClusterContext,
     /// The number of other nodes it communicates with.
     pub(super) peers: usize,
     /// The introduction of its first shard.
@@ -226,7 +226,7 @@ impl Membership {
             software: env!("CARGO_PKG_VERSION").to_owned(),
         };
         Ok(Self {
-            among: Among {
+            among: ClusterContext {
                 cluster: cluster.cloned(),
                 rack: setup.rack.clone(),
                 native_host,

@@ -28,13 +28,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use ringmain_access::connection_permits::Seats;
+use ringmain_access::connection_permits::ConnectionPermits;
 use ringmain_access::gateway_auth::ImpersonationAuth;
 use ringmain_access::wrong_port::ClientPorts;
 use ringmain_gateway::{Gateway, GatewayOptions, Port};
 use ringmain_node::host::mail::QUEUE_ROOM;
 use ringmain_node::host::{HostConfig, Identity, LENT_BYTES_MAX_DEFAULT};
-use ringmain_node::kafka::DiskRoom;
+use ringmain_node::kafka::DiskSpaceGauge;
 use ringmain_shard::mailbox::mesh;
 pub use ringmain_shard::ring::Driver;
 use ringmain_shard::ring::{Doorbell, Rendezvous, probe_direct_io};
@@ -53,13 +53,13 @@ use tracing::{info, warn};
 use crate::boot::disk::DataDirectory;
 use crate::boot::{BootOptions, Booted, Entropy};
 
-use descriptors::FileShare;
+use descriptors::FileBudget;
 pub use descriptors::raise_limit;
 use driver::Choice;
 pub use embedded::Beside;
 pub use error::ServeError;
 pub use group_limits::GroupLimits;
-pub use host_memory::{SHARD_BYTES_MIN, shards_with_room};
+pub use host_memory::{SHARD_BYTES_MIN, shards_fitting_memory};
 pub use loopback::LoopbackPorts;
 use membership::{Arrival, Membership, record_claim};
 use ports::Addresses;
@@ -75,9 +75,9 @@ pub use traces::TraceSettings;
 /// Memory per shard for appends whose write has not started.
 const GATHERED_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// How often the disk's size and free space are sampled.
-const DISK_LOOKED_AT_EVERY: Duration = Duration::from_secs(10);
+const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// How often the TLS files are checked for renewal.
-const CERTIFICATE_LOOKED_AT_EVERY: Duration = Duration::from_secs(3);
+const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// A shutdown that takes longer than this is a bug; the process exits anyway.
 const STOP_AT_MOST: Duration = Duration::from_secs(9);
 
@@ -163,7 +163,7 @@ fn run(
         // Do this first, so that no signal is missed or kills the process partway through startup.
         let mut stop = stop().map_err(ServeError::Runtime)?;
         let mut node = tokio::select! {
-            started = start_aside(setup, voucher) => started?,
+            started = start_on_thread(setup, voucher) => started?,
             // Recovery is abandoned where it is, as in a crash.
             _ = stop.next() => return Ok(()),
         };
@@ -201,7 +201,7 @@ struct Node {
     /// Reserved disk space, where reserving it helps.
     reserves: Option<Reserves>,
     /// The disk size and free space reported to Kafka clients.
-    disk: DiskRoom,
+    disk: DiskSpaceGauge,
     /// Set if TLS is configured.
     tls: Option<Arc<Tls>>,
     /// Exports spans until it is dropped.
@@ -211,7 +211,7 @@ struct Node {
 }
 
 /// Starts a node on its own thread, so that a stop request is still received during a long recovery.
-async fn start_aside(setup: &Setup, voucher: &ImpersonationAuth) -> Result<Node, ServeError> {
+async fn start_on_thread(setup: &Setup, voucher: &ImpersonationAuth) -> Result<Node, ServeError> {
     let (sender, started) = oneshot::channel();
     let (setup, voucher) = (setup.clone(), voucher.clone());
     let starting = move || {
@@ -263,20 +263,20 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
         entropy,
     };
     let last_seen = wall_clock::last_written(directory.root());
-    let booted = reserve::boot_with_room(&mut directory, boot_options).map_err(ServeError::Boot)?;
+    let booted = reserve::boot_with_reserve(&mut directory, boot_options).map_err(ServeError::Boot)?;
     let history = crate::boot::record_start(&mut directory, &booted, seed);
     driver.tell(setup.driver);
     let mut reserves = Reserves::of(directory.root(), options.shards);
     reserves.iter_mut().for_each(Reserves::keep);
 
     let membership = Membership::of(setup, arrival, &mut directory, &booted, &mut ports, tls.as_deref())?;
-    let files = FileShare::of(descriptors, options.shards, membership.peers);
-    files.tell_if_low(descriptors);
+    let files = FileBudget::of(descriptors, options.shards, membership.peers);
+    files.warn_if_low(descriptors);
     let room = files.connections_max as u64 * u64::from(options.shards);
     if let Some(limit) = setup.connection_limits.of_node.filter(|limit| u64::from(limit.get()) > room) {
         warn!("listen.connections_max is {limit}, but the shards have room for {room} connections");
     }
-    let seats = Arc::new(Seats::new(setup.connection_limits, room, seed));
+    let seats = Arc::new(ConnectionPermits::new(setup.connection_limits, room, seed));
     let addresses = ports.addresses;
     let http = ports.http.as_ref().map(Port::address);
     let needs_tls = tls.as_ref().is_some_and(|tls| tls.is_required());
@@ -286,7 +286,7 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
 
     let user_rules = logins::user_rules(setup, tls.as_deref());
     if user_rules.is_none() {
-        logins::warn_if_shut(setup.logins, &booted.catalog);
+        logins::warn_if_locked_out(setup.logins, &booted.catalog);
     }
     let leader_epoch = booted.leader_epoch();
     let Booted { superblock, catalog, partitions, damaged, former_logs, .. } = booted;
@@ -449,12 +449,12 @@ impl Node {
     async fn run(mut self, stop: &mut StopRequests) -> Result<(), ServeError> {
         let mut running = self.shards.count();
         let mut deadline = None;
-        let mut wall_clock = std::pin::pin!(wall_clock::tell_of_jumps());
-        let mut disk_check = tokio::time::interval(DISK_LOOKED_AT_EVERY);
+        let mut wall_clock = std::pin::pin!(wall_clock::log_clock_jumps());
+        let mut disk_check = tokio::time::interval(DISK_CHECK_INTERVAL);
         disk_check.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut keeping = tokio::time::interval(reserve::KEPT_EVERY);
         keeping.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut renewing = tokio::time::interval(CERTIFICATE_LOOKED_AT_EVERY);
+        let mut renewing = tokio::time::interval(CERTIFICATE_CHECK_INTERVAL);
         renewing.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while running > 0 {
             let too_late = async {

@@ -40,7 +40,7 @@ const PART_OF_DISK: u64 = 16;
 const OPEN_FILES: &str = "/proc/self/fd";
 
 /// On btrfs, the boot reserve is recreated after this many checks, because a snapshot may have come to share it without notice.
-const LOOKS_TO_RENEW: u32 = 60;
+const CHECKS_TO_RENEW: u32 = 60;
 
 /// On btrfs, the number and size of extended attributes on the shards' reserve file; the smallest trees allow no longer ones. They total 4
 /// MiB, because btrfs considers its trees full with that much left. The file's blocks would not help, as they are in other parts of the
@@ -68,7 +68,7 @@ struct Reserve {
 }
 
 /// Boots the node, releasing the reserves if the disk is full.
-pub(super) fn boot_with_room(
+pub(super) fn boot_with_reserve(
     directory: &mut DataDirectory,
     options: BootOptions,
 ) -> Result<Booted, BootError> {
@@ -76,7 +76,7 @@ pub(super) fn boot_with_room(
     loop {
         match boot(directory, options, &mut |report| tell(report)) {
             Err(BootError::Directory(error))
-                if error.is_for_room() && reserves.any(|name| release(directory.root(), name)) => {}
+                if error.is_out_of_space() && reserves.any(|name| release(directory.root(), name)) => {}
             booted => return booted,
         }
     }
@@ -112,7 +112,7 @@ impl Reserves {
         // While the shards' reserve is released, its remaining space is for deletions.
         if self.running.path.exists() {
             self.looks = self.looks.wrapping_add(1);
-            if self.looks.is_multiple_of(LOOKS_TO_RENEW) && self.starting.has_room() {
+            if self.looks.is_multiple_of(CHECKS_TO_RENEW) && self.starting.has_room() {
                 self.starting.leave();
             }
             self.starting.keep();

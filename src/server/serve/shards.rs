@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
-use ringmain_access::connection_permits::Seats;
+use ringmain_access::connection_permits::ConnectionPermits;
 use ringmain_access::login::Logins;
 use ringmain_access::wrong_port::ClientPorts;
 use ringmain_metadata::coordinator_settings::GroupSettings;
 use ringmain_node::host::mail::Mail;
-use ringmain_node::host::node_info::EncryptionTold;
+use ringmain_node::host::node_info::EncryptionStats;
 use ringmain_node::host::{HostConfig, ShardHost, StartHistory};
 use ringmain_node::kafka::KafkaSettings;
 use ringmain_node::peer::Links;
@@ -25,9 +25,9 @@ use ringmain_tls::Standing;
 use ringmain_wire::ids::TimestampMs;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use super::descriptors::FileShare;
+use super::descriptors::FileBudget;
 use super::driver::Choice;
-use super::membership::Among;
+use super::membership::ClusterContext;
 use super::{Driver, ServeError};
 
 /// The inputs of one shard's thread.
@@ -40,7 +40,7 @@ pub(super) struct Shard {
     pub(super) transaction_timeout_max: Duration,
     /// The links to other nodes, if the node listens for any.
     pub(super) links: Option<Links>,
-    pub(super) among: Among,
+    pub(super) among: ClusterContext,
     /// The history of previous runs, including where their logs end.
     pub(super) history: StartHistory,
     pub(super) data_directory: OwnedFd,
@@ -57,9 +57,9 @@ pub(super) struct Shard {
     pub(super) data_path: PathBuf,
     pub(super) driver: Choice,
     pub(super) direct_io: bool,
-    pub(super) files: FileShare,
+    pub(super) files: FileBudget,
     /// The client connection counts, shared by all shards.
-    pub(super) seats: Arc<Seats>,
+    pub(super) seats: Arc<ConnectionPermits>,
     /// The destination of the shard's spans, if tracing is enabled.
     pub(super) traces: Option<Outlet>,
     /// When the broker last wrote before this run.
@@ -98,7 +98,7 @@ impl Shards {
             let events = sender.clone();
             let thread = Builder::new().name(format!("shard-{number}")).spawn(move || {
                 // Dropped last, even on a panic, so that the main thread learns of every exit.
-                let end = TellEnd { number, events };
+                let end = ExitGuard { number, events };
                 run_shard(shard, &end.events)
             });
             Ok(Some(thread.map_err(ServeError::Runtime)?))
@@ -155,12 +155,12 @@ impl Shards {
     }
 }
 
-struct TellEnd {
+struct ExitGuard {
     number: usize,
     events: UnboundedSender<ShardEvent>,
 }
 
-impl Drop for TellEnd {
+impl Drop for ExitGuard {
     fn drop(&mut self) {
         // The receiver is gone if the process is exiting anyway.
         let _ = self.events.send(ShardEvent::Ended(self.number));
@@ -186,7 +186,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         data_path,
         driver,
         direct_io,
-        files: FileShare { connections_max, segment_files_max },
+        files: FileBudget { connections_max, segment_files_max },
         seats,
         traces,
         last_seen,
@@ -218,13 +218,13 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
     let memory = Arc::new(TlsMemory::default());
     let tls_status = tls_status.map(|(certificate, handshakes)| {
         let memory = Arc::clone(&memory);
-        EncryptionTold { certificate, handshakes, memory }
+        EncryptionStats { certificate, handshakes, memory }
     });
     let make = || {
         let mut host = ShardHost::new(host).with_kafka(kafka).with_logins(logins);
         host.set_segment_files_max(segment_files_max);
         host.set_client_ports(client_ports);
-        host.set_seats(seats, connections_max);
+        host.set_connection_permits(seats, connections_max);
         host.set_driver(driver.runs_on());
         host.set_encryption(tls_status);
         if let Some(percent) = hot_share {

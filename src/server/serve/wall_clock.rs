@@ -63,7 +63,7 @@ pub(super) fn last_written(data_dir: &Path) -> Option<TimestampMs> {
 }
 
 /// Logs every jump of the wall clock, forever. It does not poll: the kernel wakes the task.
-pub(super) async fn tell_of_jumps() -> Infallible {
+pub(super) async fn log_clock_jumps() -> Infallible {
     let watched = match watch() {
         Ok(watched) => watched,
         Err(error) => {

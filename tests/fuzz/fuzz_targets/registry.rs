@@ -9,11 +9,11 @@ use ringmain_tests::fuzz::Target;
 use ringmain_tests::fuzz::registry::find;
 
 /// The variable that names the target.
-const NAMED_BY: &str = "FUZZ_TARGET";
+const FUZZ_TARGET_VARIABLE: &str = "FUZZ_TARGET";
 
 static TARGET: LazyLock<&Target> = LazyLock::new(|| {
-    let name = std::env::var(NAMED_BY).unwrap_or_default();
-    find(&name).unwrap_or_else(|| panic!("{NAMED_BY}={name:?} names no target: see cargo fuzzing --list"))
+    let name = std::env::var(FUZZ_TARGET_VARIABLE).unwrap_or_default();
+    find(&name).unwrap_or_else(|| panic!("{FUZZ_TARGET_VARIABLE}={name:?} names no target: see cargo fuzzing --list"))
 });
 
 fuzz_target!(|input: &[u8]| {

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 use ringmain_tests::commands::confined::{self, Confinement};
 use ringmain_tests::commands::error::CommandsError;
-use ringmain_tests::commands::outputs::{self, Untrue};
+use ringmain_tests::commands::outputs::{self, OnMismatch};
 use ringmain_tests::commands::{PROGRAM, bytes, mishaps, readme, restart};
 
 /// Tests the command line against real brokers, as users and scripts would run it.
@@ -121,7 +121,7 @@ fn try_all(trial: Option<Trial>) -> Result<ExitCode, CommandsError> {
 fn run(trial: Trial) -> Result<bool, CommandsError> {
     match trial {
         Trial::Outputs { only, write } => {
-            let untrue = if write { Untrue::Written } else { Untrue::Told };
+            let untrue = if write { OnMismatch::Written } else { OnMismatch::Told };
             let report = outputs::run(untrue, only.as_deref())?;
             report.differences.iter().for_each(|difference| println!("{difference}"));
             let (commands, differences) = (report.commands, report.differences.len());

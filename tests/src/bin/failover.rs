@@ -70,7 +70,7 @@ struct Arguments {
 }
 
 fn main() -> ExitCode {
-    if let Some(ended) = failover::be_node().or_else(failover::be_worker) {
+    if let Some(ended) = failover::be_node().or_else(failover::run_if_worker) {
         return ended;
     }
     let arguments = Arguments::parse();

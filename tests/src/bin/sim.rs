@@ -17,7 +17,7 @@ const USAGE: &str = "usage: sim SEED
 /// With at least this many seeds, a coverage counter at zero is a failure.
 const SEEDS_FOR_COVERAGE: u64 = 2_000;
 /// The largest allocation that raises glibc's dynamic thresholds, slightly under 32 MiB.
-const LEARNT_FROM_BYTES: usize = 31 << 20;
+const MMAP_THRESHOLD_BYTES: usize = 31 << 20;
 
 #[derive(Debug)]
 struct Arguments {
@@ -63,7 +63,7 @@ fn main() -> ExitCode {
 /// Makes glibc reuse one seed's memory for the next, instead of returning it to the system, which zeroes it each time. glibc retains twice
 /// the size of the largest freed allocation; see "M_MMAP_THRESHOLD" in mallopt(3).
 fn keep_memory() {
-    drop(black_box(Vec::<u8>::with_capacity(LEARNT_FROM_BYTES)));
+    drop(black_box(Vec::<u8>::with_capacity(MMAP_THRESHOLD_BYTES)));
 }
 
 fn usage() -> ExitCode {

@@ -34,17 +34,17 @@ pub enum BrokerProblem {
     /// The broker was not ready in time.
     NotReady,
     /// The broker printed something other than its ready line.
-    Talkative,
+    UnexpectedOutput,
     /// The broker exited without being stopped.
-    EndedByItself,
+    ExitedUnexpectedly,
     /// The broker took too long to stop.
     NotStopped,
     /// The broker was stopped and exited with a failure.
     StoppedBadly,
     /// The broker should have exited but kept running.
-    ServedOn,
+    DidNotExit,
     /// The broker exited as expected, but with a panic, a signal or a success code.
-    EndedWrongly,
+    WrongExitStatus,
 }
 
 impl BrokerError {
@@ -65,12 +65,12 @@ impl fmt::Display for BrokerProblem {
         out.write_str(match self {
             Self::EndedWhileStarting => "ended while starting",
             Self::NotReady => "did not become ready",
-            Self::Talkative => "printed something else than that it is ready",
-            Self::EndedByItself => "ended by itself",
+            Self::UnexpectedOutput => "printed something else than that it is ready",
+            Self::ExitedUnexpectedly => "ended by itself",
             Self::NotStopped => "did not stop in time",
             Self::StoppedBadly => "did not stop well",
-            Self::ServedOn => "served on",
-            Self::EndedWrongly => "did not end as one does whose storage failed",
+            Self::DidNotExit => "served on",
+            Self::WrongExitStatus => "did not end as one does whose storage failed",
         })
     }
 }

@@ -97,7 +97,7 @@ impl Broker {
     pub(crate) fn check_alive(&mut self) -> Result<(), BrokerError> {
         match self.process.try_wait().map_err(BrokerError::io("looking for the broker"))? {
             None => Ok(()),
-            Some(_) => Err(self.problem(BrokerProblem::EndedByItself)),
+            Some(_) => Err(self.problem(BrokerProblem::ExitedUnexpectedly)),
         }
     }
 
@@ -105,8 +105,8 @@ impl Broker {
     pub(crate) fn run_for(&self, time: Duration) -> Result<(), BrokerError> {
         match self.lines.recv_timeout(time) {
             Err(RecvTimeoutError::Timeout) => Ok(()),
-            Err(RecvTimeoutError::Disconnected) => Err(self.problem(BrokerProblem::EndedByItself)),
-            Ok(_) => Err(self.problem(BrokerProblem::Talkative)),
+            Err(RecvTimeoutError::Disconnected) => Err(self.problem(BrokerProblem::ExitedUnexpectedly)),
+            Ok(_) => Err(self.problem(BrokerProblem::UnexpectedOutput)),
         }
     }
 
@@ -140,9 +140,9 @@ impl Broker {
     /// Waits for the broker to exit on its own, which must be with a failure code.
     pub(crate) fn fail_within(mut self, limit: Duration) -> Result<(), BrokerError> {
         // Termination by a signal is a crash and has no exit code.
-        match self.end_within(limit, BrokerProblem::ServedOn)?.code() {
+        match self.end_within(limit, BrokerProblem::DidNotExit)?.code() {
             Some(code) if code != 0 && code != PANICKED => Ok(()),
-            _ => Err(self.problem(BrokerProblem::EndedWrongly)),
+            _ => Err(self.problem(BrokerProblem::WrongExitStatus)),
         }
     }
 
@@ -179,7 +179,7 @@ impl Broker {
                 self.address = address(&line, "native=");
                 self.kafka_address = address(&line, "kafka=");
                 self.http_address = address(&line, "http=");
-                self.address.map(|_| true).ok_or_else(|| self.problem(BrokerProblem::Talkative))
+                self.address.map(|_| true).ok_or_else(|| self.problem(BrokerProblem::UnexpectedOutput))
             }
             Err(RecvTimeoutError::Timeout) => Ok(false),
             Err(RecvTimeoutError::Disconnected) => Err(self.problem(BrokerProblem::EndedWhileStarting)),

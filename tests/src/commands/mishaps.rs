@@ -12,8 +12,13 @@ use super::shell;
 use crate::broker::Broker;
 
 /// The faults to inject, each into its own single-partition topic.
-const MISHAPS: [Mishap; 5] =
-    [Mishap::Nothing, Mishap::DirectoryGone, Mishap::SegmentGone, Mishap::FileInPlace, Mishap::Strangers];
+const MISHAPS: [Mishap; 5] = [
+    Mishap::Nothing,
+    Mishap::DirectoryGone,
+    Mishap::SegmentGone,
+    Mishap::FileInPlace,
+    Mishap::UnrelatedFiles,
+];
 /// Records per topic: enough for several segments' worth of log.
 const LINES: u32 = 10_000;
 /// The broker finishes its file operations after a restart within this time.
@@ -29,7 +34,7 @@ enum Mishap {
     /// The partition's directory is replaced by a file.
     FileInPlace,
     /// Unrelated files are placed among the partition's segments.
-    Strangers,
+    UnrelatedFiles,
 }
 
 impl Mishap {
@@ -39,13 +44,13 @@ impl Mishap {
             Self::DirectoryGone => "directory-gone",
             Self::SegmentGone => "segment-gone",
             Self::FileInPlace => "file-in-place",
-            Self::Strangers => "strangers",
+            Self::UnrelatedFiles => "strangers",
         }
     }
 
     /// Whether all of the topic is served afterwards.
     const fn is_harmless(self) -> bool {
-        matches!(self, Self::Nothing | Self::Strangers)
+        matches!(self, Self::Nothing | Self::UnrelatedFiles)
     }
 
     /// Applies the fault to the partition's directory, moving anything removed to `aside`.
@@ -55,7 +60,7 @@ impl Mishap {
             Self::DirectoryGone => fs::rename(directory, aside),
             Self::SegmentGone => fs::rename(first_segment(directory)?, aside),
             Self::FileInPlace => fs::rename(directory, aside).and_then(|()| fs::write(directory, "notes")),
-            Self::Strangers => {
+            Self::UnrelatedFiles => {
                 fs::create_dir(directory.join("old"))?;
                 fs::write(directory.join("00000000000000000000.log~"), "a copy")?;
                 fs::write(directory.with_file_name("notes.txt"), "beside partitions")

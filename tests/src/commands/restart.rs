@@ -14,7 +14,7 @@ use crate::broker::Broker;
 use crate::crash::place::free_address;
 
 /// Records between two kills.
-const RECORDS_A_KILL: usize = 20_000;
+const RECORDS_PER_KILL: usize = 20_000;
 /// How many of those records are sent while the broker is down or about to be killed.
 const RECORDS_AROUND_A_KILL: usize = 5_000;
 
@@ -59,11 +59,11 @@ pub fn run(kills: usize) -> Result<RestartReport, CommandsError> {
         let lines: String = numbers.map(|number| format!("{number}\n")).collect();
         input.write_all(lines.as_bytes()).map_err(CommandsError::io("writing to a command"))
     };
-    let records = (kills + 1) * RECORDS_A_KILL;
+    let records = (kills + 1) * RECORDS_PER_KILL;
     let mut acknowledged = 0;
     for kill in 1..=kills {
-        let reached = kill * RECORDS_A_KILL;
-        send(reached - RECORDS_A_KILL..reached)?;
+        let reached = kill * RECORDS_PER_KILL;
+        send(reached - RECORDS_PER_KILL..reached)?;
         // Kill when some records are stored, some are in flight, and some are not yet sent.
         while acknowledged < reached - RECORDS_AROUND_A_KILL {
             let line = reported.recv();
@@ -73,7 +73,7 @@ pub fn run(kills: usize) -> Result<RestartReport, CommandsError> {
         broker.kill()?;
         broker = start()?;
     }
-    send(records - RECORDS_A_KILL..records)?;
+    send(records - RECORDS_PER_KILL..records)?;
     drop(input);
     acknowledged += reported.iter().count();
     reader.join().expect("reading does not panic");

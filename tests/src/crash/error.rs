@@ -131,7 +131,7 @@ pub enum CrashError {
     /// The broker broke a promise.
     Violation(Violation),
     /// A proof that is too weak to count.
-    ProvesTooLittle {
+    InsufficientCoverage {
         /// What there was too little of.
         what: &'static str,
         /// How much there was.
@@ -262,7 +262,7 @@ impl fmt::Display for CrashError {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Violation(violation) => write!(out, "VIOLATION: {violation}"),
-            Self::ProvesTooLittle { what, found, needed } => {
+            Self::InsufficientCoverage { what, found, needed } => {
                 write!(out, "the run proves too little: {found} {what}, at least {needed} are needed")
             }
             Self::Broker(error) => write!(out, "{error}"),

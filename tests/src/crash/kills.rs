@@ -367,7 +367,7 @@ impl KillReport {
             ),
         ];
         match needs.into_iter().find(|&(_, found, needed)| found < needed) {
-            Some((what, found, needed)) => Err(CrashError::ProvesTooLittle { what, found, needed }),
+            Some((what, found, needed)) => Err(CrashError::InsufficientCoverage { what, found, needed }),
             None => Ok(()),
         }
     }

@@ -142,7 +142,7 @@ impl Chaos {
             mount_disks(&mut self.nodes, DISK_BYTES + records * RECORD_BYTES)?;
         }
         self.nodes.start_all()?;
-        create_topic(&self.nodes.wait_until_whole(WHOLE_WITHIN)?, PARTITIONS)?;
+        create_topic(&self.nodes.wait_until_healthy(WHOLE_WITHIN)?, PARTITIONS)?;
         let load = Load::start(&self.nodes, &self.nodes.brokers(), options.rate, PARTITIONS)?;
         let commits = Commits::start(self.nodes.brokers())?;
         self.go_on(options, &load)?;
@@ -163,7 +163,7 @@ impl Chaos {
         let served = SERVED + 2 * Duration::from_secs(PARTITIONS.into()) / options.rate;
         let watch = Stopwatch::start();
         while watch.left_of(options.lasts).is_some() {
-            let client = self.nodes.wait_until_whole(WHOLE_WITHIN)?;
+            let client = self.nodes.wait_until_healthy(WHOLE_WITHIN)?;
             load.wait(self.dice.milliseconds(200, 3_000));
             load.look_at_ends(&client);
             // Both before anything goes wrong: then it takes long to learn who leads.
@@ -180,7 +180,7 @@ impl Chaos {
             self.put_right()?;
             if !wait_for(WHOLE_WITHIN, || load.open_gap() < served) {
                 let words = "records are not taken again, though nothing is wrong any more";
-                return Err(FailoverError::NotWhole(words.to_owned()));
+                return Err(FailoverError::NotHealthy(words.to_owned()));
             }
             if second.is_none() {
                 self.gaps.entry(fault.name()).or_default().push(load.longest_gap());

@@ -25,7 +25,7 @@ const CALM: Duration = Duration::from_secs(5);
 const MEASURED: Duration = Duration::from_secs(10);
 /// How long a copy may take to have everything.
 const EVEN_WITHIN: Duration = Duration::from_secs(120);
-const LOOKED_AT_EVERY: Duration = Duration::from_millis(250);
+const POLLED_EVERY: Duration = Duration::from_millis(250);
 /// All copies are equal when nobody has said otherwise for so long: a node that has just begun does not know what it lacks.
 const EVEN_FOR: Duration = Duration::from_secs(2);
 
@@ -38,7 +38,7 @@ pub fn run(rate: u32, judgement: Judgement) -> Result<(), FailoverError> {
     nodes.have_usual_logs = true;
     nodes.are_mixed = false;
     nodes.start_all()?;
-    let client = nodes.wait_until_whole(WHOLE_WITHIN)?;
+    let client = nodes.wait_until_healthy(WHOLE_WITHIN)?;
     create_topic(&client, 1)?;
     write_archive(&client)?;
     let asked = nodes.leader(TOPIC, 0, WHOLE_WITHIN)?;
@@ -101,10 +101,10 @@ pub(super) fn wait_until_replicas_in_sync(nodes: &Nodes, load: &Load) -> Result<
     let began = Stopwatch::start();
     let mut even_since = None;
     loop {
-        load.wait(LOOKED_AT_EVERY);
+        load.wait(POLLED_EVERY);
         let now = began.elapsed();
-        match nodes.what_is_uneven() {
-            Some(wrong) if now > EVEN_WITHIN => return Err(FailoverError::NotWhole(wrong)),
+        match nodes.out_of_sync_reason() {
+            Some(wrong) if now > EVEN_WITHIN => return Err(FailoverError::NotHealthy(wrong)),
             Some(_) => even_since = None,
             None => {
                 let since = *even_since.get_or_insert(now);

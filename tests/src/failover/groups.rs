@@ -43,7 +43,7 @@ pub fn run() -> Result<GroupsReport, FailoverError> {
 
 fn lose_coordinator(nodes: &mut Nodes) -> Result<GroupsReport, FailoverError> {
     nodes.start_all()?;
-    create_topic(&nodes.wait_until_whole(WHOLE_WITHIN)?, PARTITIONS)?;
+    create_topic(&nodes.wait_until_healthy(WHOLE_WITHIN)?, PARTITIONS)?;
     let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let connect = |node| runtime.block_on(Client::connect(&nodes.broker(node), ClientConfig::default()));
     let clients: Vec<Client> = (0..NODES).map(connect).collect::<Result<_, _>>()?;
@@ -83,7 +83,7 @@ fn lose_coordinator(nodes: &mut Nodes) -> Result<GroupsReport, FailoverError> {
     check(found == [9], || format!("{group} has lost what was committed last: {found:?}"))?;
     runtime.block_on(write_and_read(others[0], &mut records, "after"))?;
     let until_read = killed.elapsed();
-    nodes.look_for_panics()?;
+    nodes.check_for_panics()?;
     Ok(GroupsReport { until_commit, until_read })
 }
 

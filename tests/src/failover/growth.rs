@@ -44,7 +44,7 @@ pub fn run(rate: u32, judgement: Judgement) -> Done {
     (nodes.members, nodes.are_joining, nodes.are_mixed, nodes.have_usual_logs) = (vec![0], true, false, true);
     nodes.shards = [2, 1, 1];
     nodes.start(0)?;
-    let client = nodes.wait_until_whole(WHOLE_WITHIN)?;
+    let client = nodes.wait_until_healthy(WHOLE_WITHIN)?;
     client.create_topic(CreateTopicRequest::new(TOPIC, PARTITIONS))?;
     write_archive(&client)?;
     // They know the first node alone, which is going to leave.
@@ -72,7 +72,7 @@ fn write_archive(client: &Client) -> Done {
 }
 
 fn expect(holds: bool, otherwise: impl FnOnce() -> String) -> Done {
-    if holds { Ok(()) } else { Err(FailoverError::NotWhole(otherwise())) }
+    if holds { Ok(()) } else { Err(FailoverError::NotHealthy(otherwise())) }
 }
 
 struct Run<'a> {
@@ -182,14 +182,14 @@ impl Run<'_> {
     fn start_joining(&mut self, node: usize) -> Done {
         let others = self.nodes.members.iter().filter(|&&other| other != node);
         let others: Vec<String> = others.map(|&other| self.nodes.peer_address(other)).collect();
-        self.nodes.set_further(node, vec!["--join".to_owned(), others.join(",")]);
+        self.nodes.set_extra_args(node, vec!["--join".to_owned(), others.join(",")]);
         Ok(self.nodes.start(node)?)
     }
 
     fn join(&mut self, node: usize) -> Done {
         self.start_joining(node)?;
         self.nodes.members.push(node);
-        self.nodes.wait_until_whole(WHOLE_WITHIN).map(drop)
+        self.nodes.wait_until_healthy(WHOLE_WITHIN).map(drop)
     }
 
     fn become_three(&mut self) -> Done {
@@ -250,11 +250,11 @@ impl Run<'_> {
         self.reassign(ARCHIVE, &[5, 6, 2], &["--throttle", "1MiB"])?;
         self.nodes.kill(4)?;
         let mut said = String::new();
-        let is_told = wait_for(WHOLE_WITHIN, || {
+        let is_reported = wait_for(WHOLE_WITHIN, || {
             said = self.try_command(&["health"]).map(|(_, said)| said).unwrap_or_default();
             said.lines().any(|line| line.contains("wait") && line.contains("node 5"))
         });
-        if !is_told {
+        if !is_reported {
             return Err(FailoverError::Unsaid(said));
         }
         self.command(&["reassign", "--cancel"])?;

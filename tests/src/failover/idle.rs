@@ -30,7 +30,7 @@ pub fn run(judgement: Judgement) -> Result<(), FailoverError> {
     let mut nodes = Nodes::new(None)?;
     nodes.are_mixed = false;
     nodes.start_all()?;
-    drop(nodes.wait_until_whole(WHOLE_WITHIN)?);
+    drop(nodes.wait_until_healthy(WHOLE_WITHIN)?);
     let mut figures = Figures::of("three nodes without clients".to_owned());
     measure(&nodes, &mut figures)?;
     Ok(figures.finish(judgement)?)

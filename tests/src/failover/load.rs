@@ -170,7 +170,7 @@ impl Load {
 
     /// Writes nothing more, reads every copy of everything from its beginning, and gives the history, judged.
     pub(super) fn finish(mut self, nodes: &Nodes) -> Result<History, FailoverError> {
-        drop(nodes.wait_until_whole(WHOLE_WITHIN)?);
+        drop(nodes.wait_until_healthy(WHOLE_WITHIN)?);
         self.shared.is_over.store(true, Ordering::Relaxed);
         for thread in core::mem::take(&mut self.threads) {
             thread.join().expect("clients do not panic")?;
@@ -178,9 +178,9 @@ impl Load {
         nodes.wait_until_replicas_in_sync(READ_WITHIN)?;
         let partitions = self.shared.acknowledged.len() as u32;
         let mut history = self.shared.history();
-        (0..partitions).for_each(|partition| history.judge_following(FOLLOWING, partition));
+        (0..partitions).for_each(|partition| history.check_tailing_reader(FOLLOWING, partition));
         for partition in (0..partitions).filter(|_| self.has_group) {
-            history.judge_following(GROUP, partition);
+            history.check_tailing_reader(GROUP, partition);
         }
         let places = nodes.connect(&nodes.brokers())?.describe_replicas(TOPIC)?;
         let mut readers = vec![WHOLE; partitions as usize];
@@ -198,14 +198,14 @@ impl Load {
                 }
                 read_whole(&client, &consumer, (*reader, partition), &mut history)?;
                 if *reader == WHOLE {
-                    history.judge_whole(*reader, partition);
+                    history.check_whole_partition(*reader, partition);
                 } else {
                     history.check_replica_contents(*reader, partition);
                 }
                 *reader += 1;
             }
         }
-        nodes.look_for_panics()?;
+        nodes.check_for_panics()?;
         Ok(core::mem::take(&mut *history))
     }
 }
@@ -271,16 +271,16 @@ impl Shared {
     }
 
     fn wait(&self, deliveries: &mpsc::Receiver<Outstanding>) {
-        let mut is_told = false;
+        let mut is_reported = false;
         for (value, sent, delivery) in deliveries {
             let delivered = match delivery.wait() {
                 Ok(delivered) => delivered,
                 Err(error) => {
                     // How many they are is seen in the end.
-                    if !is_told {
+                    if !is_reported {
                         eprintln!("a record was given up: {error}");
                     }
-                    is_told = true;
+                    is_reported = true;
                     self.history().handle_failed(value, &error);
                     continue;
                 }

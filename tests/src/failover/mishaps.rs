@@ -27,7 +27,7 @@ const PARTITIONS: u32 = NODES as u32;
 const UNHEALTHY: i32 = 10;
 /// How long a node may take to say what is wrong: what may pass by itself it keeps to itself for some seconds.
 const SAID_WITHIN: Duration = Duration::from_secs(30);
-const LOOKED_AT_EVERY: Duration = Duration::from_millis(200);
+const POLLED_EVERY: Duration = Duration::from_millis(200);
 /// A node that was asked to stop is killed after that.
 const STOPPED_WITHIN: Duration = Duration::from_secs(15);
 /// How long the node goes on, so that others hear of changes behind the copy.
@@ -57,12 +57,12 @@ const MISHAPS: [(&str, Mishap); 7] = [
 pub fn run(rate: u32) -> Result<(), FailoverError> {
     let mut nodes = Nodes::new(None)?;
     nodes.start_all()?;
-    create_topic(&nodes.wait_until_whole(WHOLE_WITHIN)?, PARTITIONS)?;
+    create_topic(&nodes.wait_until_healthy(WHOLE_WITHIN)?, PARTITIONS)?;
     let load = Load::start(&nodes, &nodes.brokers(), rate, PARTITIONS)?;
     let met = MISHAPS.iter().try_for_each(|(name, meet)| {
         println!("{name}");
         meet(&mut nodes)?;
-        nodes.wait_until_whole(WHOLE_WITHIN).map(drop)
+        nodes.wait_until_healthy(WHOLE_WITHIN).map(drop)
     });
     let finished = met.and_then(|()| load.finish(&nodes));
     judge(&nodes.explain(finished, is_sound)?)
@@ -98,7 +98,7 @@ fn start_twin(nodes: &mut Nodes) -> Result<(), FailoverError> {
 fn start_with_foreign_data(nodes: &mut Nodes) -> Result<(), FailoverError> {
     let mut others = Nodes::new(None)?;
     others.start_all()?;
-    drop(others.wait_until_whole(WHOLE_WITHIN)?);
+    drop(others.wait_until_healthy(WHOLE_WITHIN)?);
     others.end(OTHER, STOPPED_WITHIN)?;
     let witness = Witness::of(nodes)?;
     let own = nodes.data(OTHER).to_owned();
@@ -151,7 +151,7 @@ fn misname(nodes: &mut Nodes) -> Result<(), FailoverError> {
     let nowhere = format!("{}:33092", "n".repeat(LABEL_BYTES_MAX + 1));
     let peers = nodes.peers().replace(&nodes.peer_address(OTHER), &nowhere);
     nodes.kill(WITNESS)?;
-    nodes.start_among(WITNESS, &peers)?;
+    nodes.start_with_peers(WITNESS, &peers)?;
     witness.wait_for(nodes, "leads to no address", || Ok(()))?;
     nodes.kill(WITNESS)?;
     nodes.start(WITNESS)?;
@@ -249,7 +249,7 @@ impl Witness {
             if told.is_none() {
                 told = health(nodes, self.node)?.and_then(|problems| line_with(words, &problems));
             }
-            park_timeout(LOOKED_AT_EVERY);
+            park_timeout(POLLED_EVERY);
         }
         let [told, logged] = [told, logged].map(Option::unwrap_or_default);
         println!("  health: {told}\n  log: {logged}");

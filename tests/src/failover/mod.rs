@@ -46,7 +46,7 @@ pub use report::{FailoverError, FailoverReport};
 pub use secure::run as run_secure;
 pub use steady::run as run_steady;
 pub use upgrade::run as run_upgrade;
-pub use workers::{be_worker, run as run_workers};
+pub use workers::{run as run_workers, run_if_worker};
 
 /// The name under which a proof's own binary is the command line.
 const PROGRAM: &str = "ringmain";
@@ -118,11 +118,11 @@ fn lose(
 ) -> Result<FailoverReport, FailoverError> {
     nodes.start_all()?;
     // One partition: the nodes that are not hit must not answer for the one that is.
-    create_topic(&nodes.wait_until_whole(WHOLE_WITHIN)?, 1)?;
+    create_topic(&nodes.wait_until_healthy(WHOLE_WITHIN)?, 1)?;
     let load = Load::start(nodes, &nodes.brokers(), options.rate, 1)?;
     let mut gaps = Vec::new();
     for _ in 0..options.times {
-        nodes.wait_until_whole(WHOLE_WITHIN)?;
+        nodes.wait_until_healthy(WHOLE_WITHIN)?;
         load.wait(AROUND);
         let leader = nodes.leader(TOPIC, 0, WHOLE_WITHIN)?;
         load.begin_gap();
@@ -137,7 +137,7 @@ fn lose(
         load.wait(2 * AROUND);
         // Before the lost one is back, which could go on itself.
         if !wait_for(WHOLE_WITHIN, || load.open_gap() < AROUND) {
-            return Err(FailoverError::NotWhole(
+            return Err(FailoverError::NotHealthy(
                 "nobody takes the place of the leader that is lost".to_owned(),
             ));
         }

@@ -26,9 +26,9 @@ const ROOM: usize = 6;
 /// Ports of nodes that have an address of their own.
 const PORTS: [u16; 3] = [7092, 33092, 9092];
 /// Counters of a node that serves with all others: these are 0.
-const OF_WHOLE: &[&str] = &["partitions_without_leader", "outside_cluster", "nodes_unreachable"];
+const HEALTH_COUNTERS: &[&str] = &["partitions_without_leader", "outside_cluster", "nodes_unreachable"];
 /// The same, of one that besides lacks nothing, and leads nothing that others lack.
-const OF_EVEN: &[&str] = &[
+const IN_SYNC_COUNTERS: &[&str] = &[
     "partitions_without_leader",
     "outside_cluster",
     "nodes_unreachable",
@@ -125,7 +125,7 @@ impl Nodes {
     }
 
     /// What else it is told from its next start on.
-    pub(super) fn set_further(&mut self, node: usize, further: Vec<String>) {
+    pub(super) fn set_extra_args(&mut self, node: usize, further: Vec<String>) {
         self.further[node] = further;
     }
 
@@ -185,11 +185,11 @@ impl Nodes {
     }
 
     pub(crate) fn start(&mut self, node: usize) -> std::io::Result<()> {
-        self.start_among(node, &self.peers())
+        self.start_with_peers(node, &self.peers())
     }
 
     /// Starts a node that is told something else of the others.
-    pub(super) fn start_among(&mut self, node: usize, peers: &str) -> std::io::Result<()> {
+    pub(super) fn start_with_peers(&mut self, node: usize, peers: &str) -> std::io::Result<()> {
         let log = std::fs::OpenOptions::new().create(true).append(true).open(self.log(node))?;
         let mut command = self.command(node, peers);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
@@ -281,23 +281,23 @@ impl Nodes {
     }
 
     /// Waits until every node says that nothing is wrong; gives a client of the cluster.
-    pub(crate) fn wait_until_whole(&self, limit: Duration) -> Result<Client, FailoverError> {
-        self.wait_until_right(OF_WHOLE, limit)?;
+    pub(crate) fn wait_until_healthy(&self, limit: Duration) -> Result<Client, FailoverError> {
+        self.wait_until_counters_zero(HEALTH_COUNTERS, limit)?;
         Ok(self.connect(&self.brokers())?)
     }
 
     /// Waits until no node knows of a copy that lacks anything.
     pub(crate) fn wait_until_replicas_in_sync(&self, limit: Duration) -> Result<(), FailoverError> {
-        self.wait_until_right(OF_EVEN, limit)
+        self.wait_until_counters_zero(IN_SYNC_COUNTERS, limit)
     }
 
-    fn wait_until_right(&self, counters: &[&str], limit: Duration) -> Result<(), FailoverError> {
+    fn wait_until_counters_zero(&self, counters: &[&str], limit: Duration) -> Result<(), FailoverError> {
         let mut wrong = String::new();
         let is_right = wait_for(limit, || {
             wrong = self.what_is_wrong(counters).unwrap_or_default();
             wrong.is_empty()
         });
-        if is_right { Ok(()) } else { Err(FailoverError::NotWhole(wrong)) }
+        if is_right { Ok(()) } else { Err(FailoverError::NotHealthy(wrong)) }
     }
 
     /// Those that have ever run.
@@ -306,7 +306,7 @@ impl Nodes {
     }
 
     /// Nothing in a node may panic, also where the node goes on, or was about to stop.
-    pub(crate) fn look_for_panics(&self) -> Result<(), FailoverError> {
+    pub(crate) fn check_for_panics(&self) -> Result<(), FailoverError> {
         for node in self.started() {
             let log = std::fs::read(self.log(node))?;
             let log = String::from_utf8_lossy(&log);
@@ -318,8 +318,8 @@ impl Nodes {
     }
 
     /// What keeps all copies from being equal, if anything.
-    pub(super) fn what_is_uneven(&self) -> Option<String> {
-        self.what_is_wrong(OF_EVEN)
+    pub(super) fn out_of_sync_reason(&self) -> Option<String> {
+        self.what_is_wrong(IN_SYNC_COUNTERS)
     }
 
     fn what_is_wrong(&self, counters: &[&str]) -> Option<String> {
@@ -341,7 +341,7 @@ impl Nodes {
             leader = node.and_then(|node| node.checked_sub(1)).filter(|node| self.members.contains(node));
             leader.is_some()
         });
-        leader.ok_or_else(|| FailoverError::NotWhole(format!("nobody leads {topic}")))
+        leader.ok_or_else(|| FailoverError::NotHealthy(format!("nobody leads {topic}")))
     }
 
     /// Hands on what came of a run. Unless that is as it should be, it is told where to read what the nodes have said, and where
@@ -441,13 +441,13 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_is_found_in_what_a_node_has_said() {
+    fn a_panic_is_found_in_a_node_log() {
         let nodes = Nodes::new(None).unwrap();
         (0..NODES).for_each(|node| std::fs::write(nodes.log(node), "INFO ready\n").unwrap());
-        assert!(nodes.look_for_panics().is_ok());
+        assert!(nodes.check_for_panics().is_ok());
         std::fs::write(nodes.log(1), "INFO ready\nthread 'shard-0' panicked at shard/src/ring.rs:7:1:\n")
             .unwrap();
-        assert!(matches!(nodes.look_for_panics(), Err(FailoverError::Panicked(1, _))));
+        assert!(matches!(nodes.check_for_panics(), Err(FailoverError::Panicked(1, _))));
     }
 
     #[test]
@@ -464,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nodes_have_said_is_kept_when_a_run_ends_badly() {
+    fn node_logs_are_kept_when_a_run_fails() {
         let mut nodes = Nodes::new(None).unwrap();
         (0..NODES).for_each(|node| std::fs::write(nodes.log(node), "something").unwrap());
         let kept = std::env::temp_dir().join(format!("failover-{}", std::process::id()));

@@ -23,7 +23,7 @@ const CREATED_AT_ONCE: u32 = 1_000;
 /// How long all of them may take to have leaders, and to take or give a record each.
 const SETTLED_WITHIN: Duration = Duration::from_secs(120);
 /// Whoever is asked for all leaders has that to do besides.
-const LOOKED_AT_EVERY: Duration = Duration::from_millis(20);
+const POLLED_EVERY: Duration = Duration::from_millis(20);
 /// By then all have new leaders, and take records, in seconds.
 const GOAL: Goal = Goal::Below(2.0);
 
@@ -43,11 +43,11 @@ pub fn run(partitions: u32, judgement: Judgement) -> Result<(), FailoverError> {
 }
 
 fn lose(nodes: &mut Nodes, partitions: u32, figures: &mut Figures) -> Result<History, FailoverError> {
-    let client = nodes.wait_until_whole(WHOLE_WITHIN)?;
+    let client = nodes.wait_until_healthy(WHOLE_WITHIN)?;
     let began = Stopwatch::start();
     create(&client, partitions)?;
     drop(client);
-    drop(nodes.wait_until_whole(SETTLED_WITHIN)?);
+    drop(nodes.wait_until_healthy(SETTLED_WITHIN)?);
     figures.add("created, and led, in", began.elapsed().as_secs_f64(), "s", Goal::Told);
     idle::measure(nodes, figures)?;
 
@@ -62,7 +62,7 @@ fn lose(nodes: &mut Nodes, partitions: u32, figures: &mut Figures) -> Result<His
         .map(|(partition, _)| partition)
         .collect();
     if orphans.is_empty() {
-        return Err(FailoverError::NotWhole(format!("node {} leads nothing any more", lost + 1)));
+        return Err(FailoverError::NotHealthy(format!("node {} leads nothing any more", lost + 1)));
     }
     figures.add("led by the node that is killed", orphans.len() as f64, "partitions", Goal::Told);
 
@@ -72,7 +72,7 @@ fn lose(nodes: &mut Nodes, partitions: u32, figures: &mut Figures) -> Result<His
     while !orphans.is_empty() || writer.has_outstanding() {
         if killed.left_of(SETTLED_WITHIN).is_none() {
             let words = format!("{} partitions have no leader, others take no records", orphans.len());
-            return Err(FailoverError::NotWhole(words));
+            return Err(FailoverError::NotHealthy(words));
         }
         if !orphans.is_empty() {
             let found = leaders(&client)?.filter(|(_, leader)| leader.is_some_and(|leader| leader != lost));
@@ -86,7 +86,7 @@ fn lose(nodes: &mut Nodes, partitions: u32, figures: &mut Figures) -> Result<His
         let acknowledged = writer.look()?;
         let now = killed.elapsed();
         (0..acknowledged).for_each(|_| taken.add(now));
-        pause(LOOKED_AT_EVERY);
+        pause(POLLED_EVERY);
     }
     let seconds = |latencies: &Latencies, percent| latencies.percentile(percent).as_secs_f64();
     figures.add("half of those have a new leader after", seconds(&led, 50), "s", Goal::Told);
@@ -94,10 +94,10 @@ fn lose(nodes: &mut Nodes, partitions: u32, figures: &mut Figures) -> Result<His
     figures.add("all have taken a record after", seconds(&taken, 100), "s", GOAL);
 
     nodes.start(lost)?;
-    let client = nodes.wait_until_whole(SETTLED_WITHIN)?;
+    let client = nodes.wait_until_healthy(SETTLED_WITHIN)?;
     let mut history = writer.history;
     read_all(&client, partitions, &mut history)?;
-    nodes.look_for_panics()?;
+    nodes.check_for_panics()?;
     Ok(history)
 }
 
@@ -168,7 +168,7 @@ impl Writer {
     fn wait(&mut self) -> Result<(), ClientError> {
         while self.has_outstanding() {
             self.look()?;
-            pause(LOOKED_AT_EVERY);
+            pause(POLLED_EVERY);
         }
         Ok(())
     }
@@ -195,8 +195,8 @@ fn read_all(client: &Client, partitions: u32, history: &mut History) -> Result<(
     }
     if !is_read {
         let words = format!("{} of {} records can be read", history.read(), history.acknowledged());
-        return Err(FailoverError::NotWhole(words));
+        return Err(FailoverError::NotHealthy(words));
     }
-    (0..partitions).for_each(|partition| history.judge_whole(WHOLE, partition));
+    (0..partitions).for_each(|partition| history.check_whole_partition(WHOLE, partition));
     Ok(())
 }

@@ -10,7 +10,7 @@ use crate::history::{Anomaly, History};
 use crate::siege::error::SiegeError;
 
 /// How many anomalies are told one by one.
-const FINDINGS_TOLD: usize = 5;
+const FINDINGS_LISTED: usize = 5;
 
 /// What came of a run.
 #[derive(Debug)]
@@ -89,7 +89,7 @@ impl fmt::Display for Seen<'_> {
         for anomaly in Anomaly::ALL {
             write!(out, ", {} {}", anomaly.name(), history.times(anomaly))?;
         }
-        history.findings().iter().take(FINDINGS_TOLD).try_for_each(|finding| write!(out, "\n{finding}"))
+        history.findings().iter().take(FINDINGS_LISTED).try_for_each(|finding| write!(out, "\n{finding}"))
     }
 }
 
@@ -101,7 +101,7 @@ pub enum FailoverError {
     /// The cluster refused something that it should not.
     Client(ClientError),
     /// It was not whole in time.
-    NotWhole(String),
+    NotHealthy(String),
     /// A node ended that nobody had ended.
     Ended(usize),
     /// Something in a node has panicked; what it said of that.
@@ -121,7 +121,7 @@ impl fmt::Display for FailoverError {
         match self {
             Self::Io(error) => write!(out, "a node cannot be started or ended: {error}"),
             Self::Client(error) => write!(out, "the cluster refuses what it should take: {error}"),
-            Self::NotWhole(words) => write!(out, "the cluster is not whole in time: {words}"),
+            Self::NotHealthy(words) => write!(out, "the cluster is not whole in time: {words}"),
             Self::Ended(node) => write!(out, "node {} ended by itself", node + 1),
             Self::Panicked(node, words) => {
                 write!(out, "something in node {} has panicked: {words}", node + 1)

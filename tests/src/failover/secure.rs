@@ -63,7 +63,7 @@ fn turn(
     rate: u32,
     figures: &mut Figures,
 ) -> Result<History, FailoverError> {
-    let client = nodes.wait_until_whole(WHOLE_WITHIN)?;
+    let client = nodes.wait_until_healthy(WHOLE_WITHIN)?;
     if is_required {
         // What these clients read is judged from its first record on.
         client.delete_topic(TOPIC)?;
@@ -74,7 +74,7 @@ fn turn(
     load.begin_gap();
     for node in 0..NODES {
         nodes.end(node, WHOLE_WITHIN)?;
-        nodes.set_further(node, settings(certificates, node, is_required));
+        nodes.set_extra_args(node, settings(certificates, node, is_required));
         nodes.start(node)?;
         wait_until_replicas_in_sync(nodes, &load)?;
     }

@@ -18,7 +18,7 @@ const PARTITIONS: u32 = NODES as u32;
 const SETTLED_AFTER: Duration = Duration::from_secs(20);
 /// A copy that could not take over then has had several more tries by now.
 const SETTLED_WITHIN: Duration = Duration::from_secs(60);
-const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
+const POLLED_EVERY: Duration = Duration::from_secs(1);
 
 /// Writes so many records a second for as long as asked for, beside threads that leave no core idle.
 ///
@@ -27,11 +27,11 @@ const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
 pub fn run(lasts: Duration, rate: u32, judgement: Judgement) -> Result<(), FailoverError> {
     let mut nodes = Nodes::new(None)?;
     nodes.start_all()?;
-    create_topic(&nodes.wait_until_whole(WHOLE_WITHIN)?, PARTITIONS)?;
+    create_topic(&nodes.wait_until_healthy(WHOLE_WITHIN)?, PARTITIONS)?;
     let load = Load::start(&nodes, &nodes.brokers(), rate, PARTITIONS)?;
     let watched = with_busy_cores(|| watch(&nodes, &load, lasts));
     let finished = watched.and_then(|elections| {
-        nodes.wait_until_whole(WHOLE_WITHIN)?;
+        nodes.wait_until_healthy(WHOLE_WITHIN)?;
         Ok((elections, load.finish(&nodes)?))
     });
     let (elections, history) =
@@ -50,7 +50,7 @@ fn watch(nodes: &Nodes, load: &Load, lasts: Duration) -> Result<usize, FailoverE
     let settling = Stopwatch::start();
     let mut before = leaders(nodes)?;
     while !is_settled(&before) && settling.left_of(SETTLED_WITHIN).is_some() {
-        load.wait(LOOKED_AT_EVERY);
+        load.wait(POLLED_EVERY);
         before = leaders(nodes)?;
     }
     load.wait(lasts);
@@ -65,7 +65,7 @@ fn is_settled(leaders: &[(NodeId, LeaderEpoch)]) -> bool {
 
 /// Who leads each partition, and in which epoch.
 fn leaders(nodes: &Nodes) -> Result<Vec<(NodeId, LeaderEpoch)>, FailoverError> {
-    let partitions = nodes.wait_until_whole(WHOLE_WITHIN)?.describe_topic(TOPIC)?.partitions;
+    let partitions = nodes.wait_until_healthy(WHOLE_WITHIN)?.describe_topic(TOPIC)?.partitions;
     Ok(partitions.into_iter().map(|partition| (partition.leader, partition.leader_epoch)).collect())
 }
 

@@ -62,7 +62,7 @@ fn upgrade(
     figures: &mut Figures,
 ) -> Result<History, FailoverError> {
     nodes.start_all()?;
-    create_topic(&nodes.wait_until_whole(WHOLE_WITHIN)?, PARTITIONS)?;
+    create_topic(&nodes.wait_until_healthy(WHOLE_WITHIN)?, PARTITIONS)?;
     let load = Load::start(nodes, &nodes.brokers(), rate, PARTITIONS)?;
     let commits = Commits::start(nodes.brokers())?;
     load.wait(AROUND);
@@ -82,7 +82,7 @@ fn upgrade(
         let leader = || nodes.leader(TOPIC, node, Duration::ZERO);
         if !wait_for(WHOLE_WITHIN, || leader().is_ok_and(|leader| leader == node)) {
             let words = format!("node {} leads nothing since it went back", node + 1);
-            return Err(FailoverError::NotWhole(words));
+            return Err(FailoverError::NotHealthy(words));
         }
         set_for_group(nodes, "set while one is back")?;
         load.wait(AROUND);
@@ -107,25 +107,28 @@ fn replace(
 ) -> Result<Duration, FailoverError> {
     load.begin_gap();
     if !nodes.end(node, STOPPED_WITHIN)? {
-        return Err(FailoverError::NotWhole(format!("node {} does not stop when it is asked to", node + 1)));
+        return Err(FailoverError::NotHealthy(format!(
+            "node {} does not stop when it is asked to",
+            node + 1
+        )));
     }
     nodes.set_program(node, program.map(Path::to_owned));
     nodes.start(node)?;
     // One that cannot read what it finds says so, and ends.
-    wait_for(WHOLE_WITHIN, || nodes.has_ended(node) || nodes.what_is_uneven().is_none());
+    wait_for(WHOLE_WITHIN, || nodes.has_ended(node) || nodes.out_of_sync_reason().is_none());
     if nodes.has_ended(node) {
         return Err(FailoverError::Ended(node));
     }
     wait_until_replicas_in_sync(nodes, load)?;
     // Nodes of both builds have to read what the controller writes, whichever that is.
-    let client = nodes.wait_until_whole(WHOLE_WITHIN)?;
+    let client = nodes.wait_until_healthy(WHOLE_WITHIN)?;
     client.create_topic(CreateTopicRequest::new(topic, 1))?;
     Ok(load.longest_gap())
 }
 
 /// Gives a consumer group a time of its own.
 fn set_for_group(nodes: &Nodes, group: &str) -> Result<(), FailoverError> {
-    let client = nodes.wait_until_whole(WHOLE_WITHIN)?;
+    let client = nodes.wait_until_healthy(WHOLE_WITHIN)?;
     let key = format!("consumer.session.timeout.ms:{group}");
     let set = vec![ConfigEntry { key, value: "50000".to_owned() }];
     client.alter_topic(AlterTopicRequest { name: GROUPS_TOPIC.to_owned(), set, unset: Vec::new() })?;
@@ -140,7 +143,7 @@ fn write_new_kind(nodes: &mut Nodes, load: &Load) -> Result<(), FailoverError> {
         let levels: Vec<_> = counters.filter(|counter| counter.name.starts_with("metadata_level")).collect();
         if levels.is_empty() || levels.iter().any(|level| level.value != u64::from(Level::NEWEST.get())) {
             let words = format!("node {} says of the metadata log, after the upgrade: {levels:?}", node + 1);
-            return Err(FailoverError::NotWhole(words));
+            return Err(FailoverError::NotHealthy(words));
         }
     }
     set_for_group(nodes, "set at the end")?;
@@ -159,7 +162,7 @@ fn compare_topics(nodes: &Nodes) -> Result<(), FailoverError> {
         let others = topics(node)?;
         if others != first {
             let words = format!("node 1 knows the topics {first:?}, and node {} {others:?}", node + 1);
-            return Err(FailoverError::NotWhole(words));
+            return Err(FailoverError::NotHealthy(words));
         }
     }
     Ok(())

@@ -41,7 +41,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const STOP_GOAL: Goal = Goal::Below(5.0);
 
 /// Is the worker, to the end, if this process is called so.
-pub fn be_worker() -> Option<ExitCode> {
+pub fn run_if_worker() -> Option<ExitCode> {
     std::env::args_os().next().filter(|called| called == WORKER)?;
     if let Err(error) = set_parent_process_death_signal(Some(Signal::KILL)) {
         eprintln!("cannot be bound to the run's life: {error}");
@@ -61,9 +61,9 @@ pub fn run(judgement: Judgement) -> Result<(), FailoverError> {
 }
 
 fn work(nodes: &mut Nodes) -> Result<Figures, FailoverError> {
-    (0..NODES).for_each(|node| nodes.set_further(node, vec!["--group-rebalance-delay=100ms".to_owned()]));
+    (0..NODES).for_each(|node| nodes.set_extra_args(node, vec!["--group-rebalance-delay=100ms".to_owned()]));
     nodes.start_all()?;
-    let client = nodes.wait_until_whole(WHOLE_WITHIN)?;
+    let client = nodes.wait_until_healthy(WHOLE_WITHIN)?;
     create_topic(&client, PARTITIONS)?;
     client.create_topic(CreateTopicRequest::new(DEAD_LETTERS, 1))?;
     let mut shop = Shop::open(nodes.brokers())?;
@@ -110,7 +110,7 @@ fn work(nodes: &mut Nodes) -> Result<Figures, FailoverError> {
     let ordered = shop.ordered;
 
     shop.until_each_bills(&[last], 100)?;
-    nodes.look_for_panics()?;
+    nodes.check_for_panics()?;
     (0..NODES).try_for_each(|node| nodes.kill(node))?;
     let (status, said, took) = shop.terminate(last)?;
     check(!status.success() && said.contains("leaving group"), || {
@@ -136,12 +136,12 @@ struct Bill {
     order: usize,
 }
 
-/// Whether the first so many orders are billed, all but once only where that `may_be_in_vain`, and by each worker in the order of each
+/// Whether the first so many orders are billed, all but once only where that `may_be_redundant`, and by each worker in the order of each
 /// customer. Returns how many bills were in vain.
 fn judge(
     bills: &[Bill],
     ordered: usize,
-    may_be_in_vain: impl Fn(&Bill) -> bool,
+    may_be_redundant: impl Fn(&Bill) -> bool,
 ) -> Result<usize, FailoverError> {
     let (mut by_order, mut latest) = (BTreeMap::<usize, Vec<&Bill>>::new(), BTreeMap::new());
     for bill in bills {
@@ -153,7 +153,8 @@ fn judge(
     }
     let skipped = (0..ordered).find(|order| !by_order.contains_key(order));
     check(skipped.is_none(), || format!("order {skipped:?} is skipped"))?;
-    let twice = by_order.values().find(|bills| bills.iter().filter(|bill| !may_be_in_vain(bill)).count() > 1);
+    let twice =
+        by_order.values().find(|bills| bills.iter().filter(|bill| !may_be_redundant(bill)).count() > 1);
     check(twice.is_none(), || format!("an order is billed twice: {twice:?}"))?;
     Ok(bills.len() - by_order.len())
 }

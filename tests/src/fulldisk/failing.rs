@@ -83,7 +83,7 @@ fn fail_once(
     let broker = Broker::start(&options, log)?;
     let mut session = Session::connect(options.native)?.0;
     ledger.read_back(&mut session)?;
-    ledger.settle_doubt(&mut session, topic)?;
+    ledger.resolve_unknown_outcome(&mut session, topic)?;
     let resumed = ledger.send(&mut session, topic)?;
     if resumed != Sent::Acknowledged {
         return Err(SiegeError::broken(format!("a sound device takes appends again: {resumed:?}")));

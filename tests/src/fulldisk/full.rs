@@ -190,7 +190,7 @@ fn administer(
     let made = format!("{name}-made-{when}-the-restart");
     let created = create_topic(session, &made, 1).map_err(SiegeError::from);
     match created.and_then(|_| delete(session, &made)) {
-        Err(error) if filesystem == Filesystem::Btrfs && is_for_room(&error) => Ok(()),
+        Err(error) if filesystem == Filesystem::Btrfs && is_out_of_space(&error) => Ok(()),
         changed => changed,
     }
 }
@@ -200,14 +200,14 @@ pub(super) fn delete_soon(session: &mut Session, name: &str) -> Result<(), Siege
     let started = Stopwatch::start();
     loop {
         match delete(session, name) {
-            Err(error) if is_for_room(&error) && started.elapsed() < RESUMED_WITHIN => pause(RETRY_PAUSE),
+            Err(error) if is_out_of_space(&error) && started.elapsed() < RESUMED_WITHIN => pause(RETRY_PAUSE),
             deleted => return deleted,
         }
     }
 }
 
 /// Whether something was refused because the disk is full.
-fn is_for_room(error: &SiegeError) -> bool {
+fn is_out_of_space(error: &SiegeError) -> bool {
     let codes = [ErrorCode::DiskFull, ErrorCode::TimedOut].map(ErrorCode::number);
     matches!(error, SiegeError::Session(SessionError::Refused { error, .. }) if codes.contains(error))
 }

@@ -103,7 +103,11 @@ impl Ledger {
     }
 
     /// The outcome of the last batch is not known: it is among the acknowledged if it is there.
-    pub(super) fn settle_doubt(&mut self, session: &mut Session, topic: TopicId) -> Result<(), SiegeError> {
+    pub(super) fn resolve_unknown_outcome(
+        &mut self,
+        session: &mut Session,
+        topic: TopicId,
+    ) -> Result<(), SiegeError> {
         let number = self.next - 1;
         let partition = (number % u64::from(PARTITIONS)) as u32;
         let entry = self.batches.entry((topic, partition)).or_default();

@@ -88,7 +88,7 @@ pub fn run(directory: &Path, filesystem: Filesystem) -> Result<(), SiegeError> {
     }
     disk.clear()?;
     resume(&mut session, &mut ledger, fifth)?;
-    wait_for_kept_room(&options.data_dir)?;
+    wait_for_reserved_space(&options.data_dir)?;
     ledger.read_back(&mut session)?;
     drop(session);
     disk.leave_nothing()?;
@@ -111,7 +111,7 @@ pub fn run(directory: &Path, filesystem: Filesystem) -> Result<(), SiegeError> {
     let broker = Broker::start(&options, &log)?;
     let mut session = Session::connect(options.native)?.0;
     resume(&mut session, &mut ledger, fifth)?;
-    wait_for_kept_room(&options.data_dir)?;
+    wait_for_reserved_space(&options.data_dir)?;
     drop(session);
     broker.kill()?;
     disk.leave_nothing()?;
@@ -126,7 +126,7 @@ pub fn run(directory: &Path, filesystem: Filesystem) -> Result<(), SiegeError> {
     Ok(())
 }
 
-fn wait_for_kept_room(data_dir: &Path) -> Result<(), SiegeError> {
+fn wait_for_reserved_space(data_dir: &Path) -> Result<(), SiegeError> {
     let started = Stopwatch::start();
     while !["reserve", "reserve-start"].iter().all(|name| data_dir.join(name).exists()) {
         if started.elapsed() > KEPT_WITHIN {

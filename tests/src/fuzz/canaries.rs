@@ -13,12 +13,12 @@ const HEADER_BYTES: usize = 8;
 const TAG: u8 = 3;
 
 /// Believes a record's length: reads beyond the end, which panics.
-pub(super) fn run_reading_beyond(input: &[u8]) -> Verdict {
+pub(super) fn run_out_of_bounds(input: &[u8]) -> Verdict {
     walk(input, |_, rest| if rest[0] == TAG { Some(2 + usize::from(rest[1])) } else { checked_length(rest) })
 }
 
 /// Believes the count: makes room for as many records before it has seen them.
-pub(super) fn run_making_room(input: &[u8]) -> Verdict {
+pub(super) fn run_overallocating(input: &[u8]) -> Verdict {
     walk(input, |count, rest| {
         if rest[0] == TAG {
             let room: Vec<u64> = Vec::with_capacity(count as usize);
@@ -29,7 +29,7 @@ pub(super) fn run_making_room(input: &[u8]) -> Verdict {
 }
 
 /// Lets a length of 255 mean that nothing is to be passed over, and so never comes to the end.
-pub(super) fn run_standing_still(input: &[u8]) -> Verdict {
+pub(super) fn run_looping_forever(input: &[u8]) -> Verdict {
     walk(input, |_, rest| if rest[..2] == [TAG, 255] { Some(0) } else { checked_length(rest) })
 }
 

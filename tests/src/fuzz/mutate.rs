@@ -82,7 +82,7 @@ fn change(bytes: &mut Vec<u8>, entry: &Entry, corpus: &[Entry], dice: &mut Dice)
         insert_noise(bytes, dice);
         return;
     }
-    let position = pick_place(bytes, entry, dice);
+    let position = pick_byte_position(bytes, entry, dice);
     match kind {
         1 | 2 => bytes[position] ^= 1 << dice.below(8),
         3 => bytes[position] = *dice.pick(INTERESTING) as u8,
@@ -98,7 +98,7 @@ fn change(bytes: &mut Vec<u8>, entry: &Entry, corpus: &[Entry], dice: &mut Dice)
 }
 
 /// Mostly where the entry means something, or just behind; sometimes anywhere.
-fn pick_place(bytes: &[u8], entry: &Entry, dice: &mut Dice) -> usize {
+fn pick_byte_position(bytes: &[u8], entry: &Entry, dice: &mut Dice) -> usize {
     if entry.dense.is_empty() || dice.once_in(4) {
         return dice.below(bytes.len());
     }
@@ -178,8 +178,9 @@ mod tests {
         bytes[100..164].fill(7);
         let entry = Entry::new(bytes.clone());
         let mut dice = Dice::new(3, 0);
-        let meant =
-            (0..1_000).filter(|_| (100..172).contains(&pick_place(&bytes, &entry, &mut dice))).count();
+        let meant = (0..1_000)
+            .filter(|_| (100..172).contains(&pick_byte_position(&bytes, &entry, &mut dice)))
+            .count();
         assert!(meant > 700, "{meant} of 1,000");
     }
 

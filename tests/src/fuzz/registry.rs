@@ -91,13 +91,13 @@ pub const TARGETS: &[Target] = &[
     Target::new("file-names", names::run, names::seeds),
     Target::new("metadata-change", metadata::run_change, metadata::change_seeds),
     Target::new("topic-setting", metadata::run_setting, metadata::setting_seeds),
-    Target::new("canary-panic", canaries::run_reading_beyond, canaries::seeds)
+    Target::new("canary-panic", canaries::run_out_of_bounds, canaries::seeds)
         .sealed(canaries::seal)
         .planted(Ending::Panicked),
-    Target::new("canary-memory", canaries::run_making_room, canaries::seeds)
+    Target::new("canary-memory", canaries::run_overallocating, canaries::seeds)
         .sealed(canaries::seal)
         .planted(Ending::Killed),
-    Target::new("canary-hang", canaries::run_standing_still, canaries::seeds)
+    Target::new("canary-hang", canaries::run_looping_forever, canaries::seeds)
         .sealed(canaries::seal)
         .planted(Ending::Hung),
 ];

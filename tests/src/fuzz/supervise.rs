@@ -19,7 +19,7 @@ pub const INSIDE: &str = "--inside";
 /// How often the process is looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Looks at the same case after which it counts as hanging.
-const LOOKS_MAX: u32 = 5;
+const STALLED_CHECKS_MAX: u32 = 5;
 /// Longest input that is printed rather than only kept in a file.
 const PRINTED_BYTES_MAX: usize = 512;
 
@@ -98,10 +98,10 @@ fn watch(child: &mut Child, progress: &File) -> io::Result<Option<(Ending, Strin
         let now = Progress::read(progress)?;
         looks = if now == seen { looks + 1 } else { 0 };
         seen = now;
-        if looks == LOOKS_MAX {
+        if looks == STALLED_CHECKS_MAX {
             child.kill()?;
             child.wait()?;
-            let what = format!("still running after {} s", (LOOK_EVERY * LOOKS_MAX).as_secs());
+            let what = format!("still running after {} s", (LOOK_EVERY * STALLED_CHECKS_MAX).as_secs());
             return Ok(Some((Ending::Hung, what)));
         }
     }
@@ -157,7 +157,12 @@ impl fmt::Display for Finding {
             out.write_str(": ")?;
             input.iter().try_for_each(|byte| write!(out, "{byte:02x}"))?;
         }
-        writeln!(out, "\nlimits: {} s, {} MiB", (LOOK_EVERY * LOOKS_MAX).as_secs(), MEMORY_BYTES_MAX >> 20)?;
+        writeln!(
+            out,
+            "\nlimits: {} s, {} MiB",
+            (LOOK_EVERY * STALLED_CHECKS_MAX).as_secs(),
+            MEMORY_BYTES_MAX >> 20
+        )?;
         write!(out, "to replay it: cargo fuzzing {target} --seed {seed} --case {case}")
     }
 }

@@ -159,7 +159,7 @@ impl History {
         let partition = sent.partition;
         self.acknowledged += 1;
         let Some(offset) = offset else { return };
-        self.know_end(partition, offset + 1);
+        self.raise_known_end(partition, offset + 1);
         self.see(partition, offset, value);
     }
 
@@ -219,7 +219,7 @@ impl History {
                 format!("reader {reader} of partition {partition}: {offset} instead of {next}"),
             );
         }
-        self.know_end(partition, offset + 1);
+        self.raise_known_end(partition, offset + 1);
         match self.sent.get(value.0 as usize) {
             Some(sent) if sent.partition == partition && sent.fate != Fate::Refused => {
                 self.see(partition, offset, value);
@@ -252,10 +252,10 @@ impl History {
                 format!("partition {partition} ends at {end}, and {} was known to be there", least - 1);
             self.find(Anomaly::StaleEnd, what);
         }
-        self.know_end(partition, end);
+        self.raise_known_end(partition, end);
     }
 
-    fn know_end(&mut self, partition: Partition, end: i64) {
+    fn raise_known_end(&mut self, partition: Partition, end: i64) {
         let known = self.known_ends.entry(partition).or_default();
         *known = (*known).max(end);
     }

@@ -8,9 +8,9 @@ use super::{Anomaly, Fate, History, Partition, Value};
 impl History {
     /// All faults are over, and `reader` was given the whole partition to its end. Adds to the findings what is missing and what is
     /// out of order.
-    pub fn judge_whole(&mut self, reader: u32, partition: Partition) {
+    pub fn check_whole_partition(&mut self, reader: u32, partition: Partition) {
         self.check_replica_contents(reader, partition);
-        self.judge_order(partition);
+        self.check_writer_order(partition);
     }
 
     /// The same when `reader` was given another copy of a partition that is judged already: what is in another order there is another
@@ -39,7 +39,7 @@ impl History {
     }
 
     /// Nothing is written any more, and `reader`, who reads all the time, had time to come to the end.
-    pub fn judge_following(&mut self, reader: u32, partition: Partition) {
+    pub fn check_tailing_reader(&mut self, reader: u32, partition: Partition) {
         if !self.has_all(reader, partition) {
             let (next, end) = (self.next_of(reader, partition), self.acknowledged_end(partition));
             let what =
@@ -49,7 +49,7 @@ impl History {
     }
 
     /// What was never acknowledged may land late.
-    fn judge_order(&mut self, partition: Partition) {
+    fn check_writer_order(&mut self, partition: Partition) {
         let mut newest: BTreeMap<u16, Value> = BTreeMap::new();
         let mut wrong = Vec::new();
         for (offset, value) in self.logs.get(&partition).into_iter().flat_map(Log::records) {
@@ -95,12 +95,12 @@ mod tests {
         for &(offset, value) in read {
             history.handle_read(1, 0, offset, Value(value));
         }
-        history.judge_whole(1, 0);
+        history.check_whole_partition(1, 0);
         history.findings().iter().map(|finding| finding.anomaly).collect()
     }
 
     #[test]
-    fn a_history_that_can_be_has_no_findings() {
+    fn a_valid_history_has_no_findings() {
         let all = [(0, 0), (1, 1), (2, 2)];
         assert_eq!(judged(history(&all), &[(0, 0), (1, 1), (2, 2)]), []);
         // What was not acknowledged may be there, late, or not at all.
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_people_have_given_up_may_be_lost() {
+    fn only_records_whose_loss_was_accepted_may_be_lost() {
         let after_loss = || {
             let mut history = history(&[(0, 0), (1, 1)]);
             history.handle_loss(0, 1);
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_read_stays_though_nobody_acknowledged_it() {
+    fn read_records_must_persist_even_if_unacknowledged() {
         let read_by_another = |count: u64| {
             let mut history = history(&[(0, 0), (1, 1)]);
             (0..count).for_each(|value| history.handle_read(5, 0, value as i64, Value(value)));
@@ -149,13 +149,13 @@ mod tests {
     }
 
     #[test]
-    fn who_reads_all_the_time_comes_to_the_end() {
+    fn a_tailing_reader_must_reach_the_end() {
         let mut history = history(&[(0, 0), (1, 1)]);
         history.handle_read(5, 0, 0, Value(0));
-        history.judge_following(5, 0);
+        history.check_tailing_reader(5, 0);
         assert_eq!(history.findings()[0].anomaly, Anomaly::Withheld);
         history.handle_read(5, 0, 1, Value(1));
-        history.judge_following(5, 0);
+        history.check_tailing_reader(5, 0);
         assert_eq!(history.findings().len(), 1);
     }
 
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_group_has_committed_stays() {
+    fn committed_group_offsets_must_persist() {
         let mut history = History::default();
         history.handle_committed_offset(1, 7, Some(7));
         assert!(history.findings().is_empty());
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_refused_for_what_it_is_must_not_be_there() {
+    fn a_record_rejected_as_invalid_must_be_absent() {
         let refused = |code| ClientError::Refused { code, message: String::new() };
         let found = |error: &ClientError| {
             let mut history = history(&[]);

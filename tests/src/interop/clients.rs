@@ -17,17 +17,17 @@ pub struct Client {
     /// Whether it sends headers whose value is null.
     pub(super) sends_null_headers: bool,
     /// Whether it sends records with neither key nor value.
-    pub(super) sends_nothing: bool,
+    pub(super) sends_empty_records: bool,
     /// Whether it sends only what a command line can carry: keys and headers of text, no empty ones, no times.
     pub(super) sends_texts_only: bool,
     /// Whether it knows groups and administration.
     pub(super) is_library: bool,
     /// Whether the broker can tell it what to read (`group.protocol=consumer`).
-    pub(super) knows_consumer_protocol: bool,
+    pub(super) supports_consumer_protocol: bool,
     /// Whether it spreads partitions in a way that no other client knows. Such clients have no static members either.
     pub(super) has_own_assignor: bool,
     /// Whether its producers go on by themselves when their topic was deleted and made anew.
-    pub(super) goes_on_in_new_topics: bool,
+    pub(super) survives_topic_recreation: bool,
 }
 
 /// All of them. Those that can administer come first: they make topics for the others.
@@ -35,32 +35,32 @@ pub const CLIENTS: &[Client] = &[
     Client {
         command: |packages| java(packages, &[&Package::JAVA, &Package::KAFKA], "Client"),
         packages: &[&Package::KAFKA, &Package::JAVA],
-        knows_consumer_protocol: true,
+        supports_consumer_protocol: true,
         ..library("java")
     },
     Client {
         command: |packages| Command::new(packages.join(Package::FRANZ_GO.name).join("client")),
         packages: &[&Package::FRANZ_GO],
-        goes_on_in_new_topics: false,
+        survives_topic_recreation: false,
         ..library("franz-go")
     },
     Client {
         command: |packages| python(packages, "librdkafka.py"),
         packages: &[&Package::PYTHON],
-        knows_consumer_protocol: true,
+        supports_consumer_protocol: true,
         ..library("librdkafka")
     },
     Client {
         command: |packages| python(packages, "kafka_python.py"),
         packages: &[&Package::PYTHON],
         sends_null_headers: false,
-        sends_nothing: false,
+        sends_empty_records: false,
         ..library("kafka-python")
     },
     Client {
         command: |packages| Command::new(packages.join(Package::CONFLUENT_GO.name).join("client")),
         packages: &[&Package::CONFLUENT_GO],
-        knows_consumer_protocol: true,
+        supports_consumer_protocol: true,
         ..library("confluent-kafka-go")
     },
     Client {
@@ -79,7 +79,7 @@ pub const CLIENTS: &[Client] = &[
         command: |packages| python(packages, "kcat.py"),
         packages: &[&Package::PYTHON, &Package::KCAT],
         sends_null_headers: false,
-        sends_nothing: false,
+        sends_empty_records: false,
         sends_texts_only: true,
         is_library: false,
         ..library("kcat")
@@ -92,12 +92,12 @@ const fn library(name: &'static str) -> Client {
         packages: &[],
         command: |_| Command::new("false"),
         sends_null_headers: true,
-        sends_nothing: true,
+        sends_empty_records: true,
         sends_texts_only: false,
         is_library: true,
-        knows_consumer_protocol: false,
+        supports_consumer_protocol: false,
         has_own_assignor: false,
-        goes_on_in_new_topics: true,
+        survives_topic_recreation: true,
     }
 }
 

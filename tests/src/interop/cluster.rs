@@ -18,7 +18,7 @@ use crate::crash::clock::Stopwatch;
 use crate::failover::{Nodes, WHOLE_WITHIN, wait_for};
 
 /// How long a client may take to find out who leads now. Nobody is as slow as that, but a machine may be.
-const GOES_ON_WITHIN: Duration = Duration::from_secs(30);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A client that writes and reads, in a program each.
 struct Pair {
@@ -64,7 +64,7 @@ pub fn run(programs: &Programs) -> Findings {
 fn lose_nodes(programs: &Programs, findings: &mut Findings) -> Result<(), InteropError> {
     let mut nodes = Nodes::new(None).map_err(InteropError::io("making a place for three nodes"))?;
     nodes.start_all().map_err(InteropError::io("starting three nodes"))?;
-    nodes.wait_until_whole(WHOLE_WITHIN)?;
+    nodes.wait_until_healthy(WHOLE_WITHIN)?;
     let brokers = nodes.kafka_brokers();
     let mut pairs = programs
         .libraries()
@@ -106,11 +106,11 @@ fn lose_each(
     findings: &mut Findings,
 ) -> Result<(), InteropError> {
     // All are at it before the first node goes.
-    wait_until_going_on(clients, "the start")?;
+    wait_for_client_progress(clients, "the start")?;
     for (name, lost) in
         clients.iter().flat_map(|client| [(client.name, Lost::Leader), (client.name, Lost::Coordinator)])
     {
-        nodes.wait_until_whole(WHOLE_WITHIN)?;
+        nodes.wait_until_healthy(WHOLE_WITHIN)?;
         let node = match lost {
             Lost::Leader => nodes.leader(&topic(name), 0, WHOLE_WITHIN)?,
             Lost::Coordinator => coordinator(nodes, name)?,
@@ -118,18 +118,18 @@ fn lose_each(
         let what = format!("{} of {name} killed", lost.name());
         clients.iter().flat_map(|client| [client.sent, client.read]).for_each(Progress::forget_pauses);
         nodes.kill(node).map_err(InteropError::io("killing a node"))?;
-        wait_until_going_on(clients, &what)?;
+        wait_for_client_progress(clients, &what)?;
         let pauses: Vec<String> = clients.iter().map(Watched::pauses).collect();
         let pauses = pauses.join("; ");
         findings.facts.push(format!("cluster: {what}; longest pauses in writing, reading: {pauses}"));
         nodes.start(node).map_err(InteropError::io("starting a node again"))?;
     }
-    nodes.wait_until_whole(WHOLE_WITHIN)?;
+    nodes.wait_until_healthy(WHOLE_WITHIN)?;
     Ok(())
 }
 
 /// Waits until each has written something that was not under way yet, and has read of that.
-fn wait_until_going_on(clients: &[Watched<'_>], since: &str) -> Result<(), InteropError> {
+fn wait_for_client_progress(clients: &[Watched<'_>], since: &str) -> Result<(), InteropError> {
     let before: Vec<usize> = clients.iter().map(|client| client.sent.records()).collect();
     let stuck = || {
         clients.iter().zip(&before).find(|(client, before)| {
@@ -137,12 +137,12 @@ fn wait_until_going_on(clients: &[Watched<'_>], since: &str) -> Result<(), Inter
                 || client.read.records() <= *before + RECORDS_AT_A_TIME
         })
     };
-    if !wait_for(GOES_ON_WITHIN, || stuck().is_none())
+    if !wait_for(PROGRESS_TIMEOUT, || stuck().is_none())
         && let Some((Watched { name, sent, read }, before)) = stuck()
     {
         let (sent, read) = (sent.records(), read.records());
         return Err(InteropError::Wrong(format!(
-            "cluster: {GOES_ON_WITHIN:?} after {since}, {name} has written {sent} records, {before} before, and read {read}"
+            "cluster: {PROGRESS_TIMEOUT:?} after {since}, {name} has written {sent} records, {before} before, and read {read}"
         )));
     }
     Ok(())
@@ -263,7 +263,7 @@ fn follow(
         if found.len() >= sent {
             return Ok(found);
         }
-        if since_written.get_or_insert_with(Stopwatch::start).left_of(GOES_ON_WITHIN).is_none() {
+        if since_written.get_or_insert_with(Stopwatch::start).left_of(PROGRESS_TIMEOUT).is_none() {
             let (name, found) = (reader.client.name, found.len());
             return Err(InteropError::Wrong(format!("cluster: {name} read {found} of {sent} records")));
         }

@@ -40,7 +40,7 @@ pub fn run(programs: &Programs, broker: &Subject) -> Findings {
 
 fn try_all(programs: &Programs, broker: &Subject, findings: &mut Findings) {
     let clients: Vec<&Client> =
-        programs.libraries().filter(|client| client.knows_consumer_protocol).collect();
+        programs.libraries().filter(|client| client.supports_consumer_protocol).collect();
     let Some(first) = clients.first() else {
         findings.facts.push("consumer protocol: no client".to_owned());
         return;
@@ -51,14 +51,17 @@ fn try_all(programs: &Programs, broker: &Subject, findings: &mut Findings) {
         findings.note(read_by_pattern(programs, broker, client));
     }
     let gone_over = read_all(programs, broker, "gone-over".to_owned(), Assignor::Broker, first, |group| {
-        go_over(group, &clients)
+        migrate_group_protocol(group, &clients)
     });
     findings.note(gone_over);
 }
 
 /// Consumers of the classic protocol are restarted one after the other with the new one, and then back: those that are still to come share
 /// the group with those that have gone over.
-fn go_over(group: &mut Members<'_>, clients: &[&'static Client]) -> Result<String, InteropError> {
+fn migrate_group_protocol(
+    group: &mut Members<'_>,
+    clients: &[&'static Client],
+) -> Result<String, InteropError> {
     group.assignor = Assignor::Range;
     for (place, client) in clients.iter().enumerate() {
         group.join(place, client, None)?;

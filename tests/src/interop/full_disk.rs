@@ -15,7 +15,7 @@ use crate::skip::skip;
 /// How long producers meet a full disk: less than their patience, and more than the broker's.
 const FULL_FOR: Duration = Duration::from_secs(6);
 /// They go on for that long before and after.
-const ROOM_FOR: Duration = Duration::from_secs(2);
+const FREE_SPACE_FOR: Duration = Duration::from_secs(2);
 
 /// Has every library produce to a broker on a small disk.
 pub fn run(programs: &Programs) -> Findings {
@@ -39,11 +39,11 @@ fn fill_disk(programs: &Programs, findings: &mut Findings) -> Result<(), Interop
     let (filled, sent) = thread::scope(|scope| {
         let producing: Vec<_> =
             running.iter_mut().map(|program| scope.spawn(|| produce(program, &is_over))).collect();
-        let filled = broker.run_for(ROOM_FOR).and_then(|()| {
+        let filled = broker.run_for(FREE_SPACE_FOR).and_then(|()| {
             disk.fill(broker.native_address())?;
             broker.run_for(FULL_FOR)?;
             disk.clear()?;
-            broker.run_for(ROOM_FOR)
+            broker.run_for(FREE_SPACE_FOR)
         });
         is_over.store(true, Ordering::Relaxed);
         let sent = producing.into_iter().map(|sent| sent.join().expect("producing does not panic"));

@@ -27,7 +27,7 @@ const REBALANCE_AT_MOST: Duration = Duration::from_secs(5);
 /// that keep what they can need two rounds.
 pub(super) const CHANGE_AT_MOST: Duration = Duration::from_secs(15);
 /// Somebody else's broker may want heartbeats every 5 s, and miss members after 45 s.
-const PATIENCE_WITH_OTHERS: u32 = 6;
+const EXTERNAL_TIMEOUT_FACTOR: u32 = 6;
 /// A static member comes back before anybody misses it.
 const RETURN_AT_MOST: Duration = Duration::from_secs(6);
 
@@ -53,7 +53,7 @@ pub fn run_alike(programs: &Programs, broker: &Subject) -> Findings {
             && !client.has_own_assignor
         {
             findings.note(super::natives::run(programs, ours, client, Assignor::Range));
-            if client.knows_consumer_protocol {
+            if client.supports_consumer_protocol {
                 findings.note(super::natives::run(programs, ours, client, Assignor::Broker));
             }
         }
@@ -129,7 +129,7 @@ pub(super) fn read_all(
 fn members<'a>(programs: &'a Programs, broker: &Subject, name: String, assignor: Assignor) -> Members<'a> {
     let mut group = Members::new(programs, broker.address(), name, assignor);
     if matches!((assignor, broker), (Assignor::Broker, Subject::Other(_))) {
-        group.patience = PATIENCE_WITH_OTHERS;
+        group.patience = EXTERNAL_TIMEOUT_FACTOR;
     }
     group
 }

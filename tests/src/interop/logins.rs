@@ -190,8 +190,8 @@ fn administer(programs: &Programs, broker: &Guarded) -> Result<String, InteropEr
         let asked =
             json!({"do": "tool", "class": "kafka.admin.ConfigCommand", "arguments": arguments, "input": ""});
         let told = program.ask(&asked)?;
-        let is_told = told["output"].as_str().is_some_and(|output| output.contains(expected));
-        if told["exit"] == 0 && is_told {
+        let is_reported = told["output"].as_str().is_some_and(|output| output.contains(expected));
+        if told["exit"] == 0 && is_reported {
             return Ok(());
         }
         Err(InteropError::Wrong(format!("kafka-configs {}: {told}", arguments.join(" "))))

@@ -179,17 +179,18 @@ pub(super) fn is_even(mut held: Vec<&[u64]>) -> bool {
     held.sort_unstable_by_key(|held| held.len());
     let mut all = held.concat();
     all.sort_unstable();
-    all.into_iter().eq(0..PARTITIONS as u64) && held.iter().map(|held| held.len()).eq(even_shares(held.len()))
+    all.into_iter().eq(0..PARTITIONS as u64)
+        && held.iter().map(|held| held.len()).eq(even_partition_counts(held.len()))
 }
 
 fn are_ranges(mut held: Vec<&[u64]>) -> bool {
     held.sort_unstable();
     held.concat().into_iter().eq(0..PARTITIONS as u64)
-        && held.iter().map(|held| held.len()).eq(even_shares(held.len()).into_iter().rev())
+        && held.iter().map(|held| held.len()).eq(even_partition_counts(held.len()).into_iter().rev())
 }
 
 /// How many partitions each has when they are spread evenly, the smallest number first.
-fn even_shares(members: usize) -> Vec<usize> {
+fn even_partition_counts(members: usize) -> Vec<usize> {
     (0..members).map(|place| (PARTITIONS + place) / members).collect()
 }
 

@@ -19,7 +19,7 @@ use crate::failover::{Nodes, WHOLE_WITHIN, wait_for};
 /// How long a move may take that nothing holds back.
 const DONE_WITHIN: Duration = Duration::from_secs(60);
 /// Ringmain gives a partition back to its first node by itself, but not before so long after a move has begun.
-const LED_BY_ITSELF_AFTER: Duration = Duration::from_secs(10);
+const AUTO_ELECTION_AFTER: Duration = Duration::from_secs(10);
 /// Of the topic that the admin client moves.
 const RECORDS: usize = 3_000;
 
@@ -57,7 +57,7 @@ fn compare(programs: &Programs, findings: &mut Findings) -> Result<String, Inter
     let told = {
         let mut nodes = Nodes::new(None).map_err(InteropError::io("making a place for three nodes"))?;
         nodes.start_all().map_err(InteropError::io("starting three nodes"))?;
-        nodes.wait_until_whole(WHOLE_WITHIN)?;
+        nodes.wait_until_healthy(WHOLE_WITHIN)?;
         let first = nodes.kafka_brokers().split(',').find_map(|address| address.parse().ok());
         let first = first.ok_or_else(|| InteropError::Wrong("no node has an address".to_owned()))?;
         try_cluster(programs, "Ringmain", first, findings)?
@@ -122,7 +122,7 @@ impl Session {
         self.compare_when(VERIFY, "is completed")?;
         self.wait_until(DESCRIBE, "Isr: 1,2,3")?;
         let mut elected = self.print(ELECT)?;
-        if since_move.elapsed() >= LED_BY_ITSELF_AFTER {
+        if since_move.elapsed() >= AUTO_ELECTION_AFTER {
             // On a slow machine there may have been nothing left to do.
             let done = "Successfully completed leader election (PREFERRED)";
             for line in &mut elected {

@@ -62,7 +62,7 @@ pub(super) fn samples(client: &Client, time_ms: i64) -> Vec<Record> {
         let has_something = key.is_some() || value.is_some();
         (are_texts || !client.sends_texts_only)
             && (have_values || client.sends_null_headers)
-            && (has_something || client.sends_nothing)
+            && (has_something || client.sends_empty_records)
     };
     let encode = |bytes: &[u8]| BASE64_STANDARD.encode(bytes);
     let record = |(place, (key, value, headers)): (usize, Sample<'_>)| Record {
@@ -117,7 +117,7 @@ impl Record {
 }
 
 #[test]
-fn a_record_that_differs_in_anything_is_told() {
+fn any_difference_in_a_record_is_reported() {
     let header = |value: Option<&str>| ("name".to_owned(), value.map(str::to_owned));
     let sent = Record {
         key: Some("AA==".to_owned()),

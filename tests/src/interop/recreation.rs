@@ -22,7 +22,7 @@ pub fn run(programs: &Programs) -> Findings {
     let mut findings = Findings::default();
     // Whoever asks for a topic while there is none must not make it.
     let started = Subject::start_with(&["--auto-create-topics", "false"]).and_then(|subject| {
-        let clients = || programs.libraries().filter(|client| client.goes_on_in_new_topics);
+        let clients = || programs.libraries().filter(|client| client.survives_topic_recreation);
         let start = |client| programs.start_one(client, subject.address());
         let mut producers = clients().map(start).collect::<Result<Vec<_>, _>>()?;
         let mut others = clients().map(start).collect::<Result<Vec<_>, _>>()?;

@@ -41,7 +41,7 @@ const DELETED: &str = r#"{"partitions": [{"topic":"orders","partition":0,"offset
 /// The first member of a group waits for others who might come.
 const JOINED_WITHIN: Duration = Duration::from_secs(30);
 /// Lines of a difference that are told.
-const LINES_TOLD: usize = 4;
+const DIFF_LINES_REPORTED: usize = 4;
 
 /// A line of the script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -191,7 +191,7 @@ pub(super) fn difference(actual: &[String], expected: &[String]) -> Option<Strin
     }
     let only = |these: &[String], those: &[String], whose: &str| -> Vec<String> {
         let missing = these.iter().filter(|line| !those.contains(line));
-        missing.take(LINES_TOLD).map(|line| format!("  {whose}: {line}")).collect()
+        missing.take(DIFF_LINES_REPORTED).map(|line| format!("  {whose}: {line}")).collect()
     };
     let lines = [only(expected, actual, "Kafka"), only(actual, expected, "Ringmain")].concat();
     Some(if lines.is_empty() { "  in another order".to_owned() } else { lines.join("\n") })

@@ -21,7 +21,7 @@ pub enum CorruptionError {
     /// What was made is not what was acknowledged, before anything rotted.
     Unsound(String),
     /// A proof that is too weak to count.
-    ProvesTooLittle(String),
+    InsufficientCoverage(String),
     /// The broker, a connection, or files cannot be had.
     Run(CrashError),
 }
@@ -63,7 +63,7 @@ impl fmt::Display for CorruptionError {
         match self {
             Self::Violation { flip, what } => write!(out, "VIOLATION: {flip}: {what}"),
             Self::Unsound(what) => write!(out, "the directory that was made is not sound: {what}"),
-            Self::ProvesTooLittle(what) => write!(out, "the run proves too little: {what}"),
+            Self::InsufficientCoverage(what) => write!(out, "the run proves too little: {what}"),
             Self::Run(error) => write!(out, "{error}"),
         }
     }

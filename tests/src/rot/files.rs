@@ -77,7 +77,7 @@ impl DataFiles {
         files.sort_by(|a, b| a.path.cmp(&b.path));
         for kind in KINDS {
             if !files.iter().any(|file| file.kind == kind && !file.written.is_empty()) {
-                return Err(CorruptionError::ProvesTooLittle(format!(
+                return Err(CorruptionError::InsufficientCoverage(format!(
                     "there is no {kind} with anything in it"
                 )));
             }

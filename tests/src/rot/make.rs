@@ -76,7 +76,7 @@ pub(super) fn await_files(
     let began = Stopwatch::start();
     while let Some(missing) = missing() {
         if began.left_of(WRITTEN_WITHIN).is_none() {
-            return Err(CorruptionError::ProvesTooLittle(format!("{missing} is not written")));
+            return Err(CorruptionError::InsufficientCoverage(format!("{missing} is not written")));
         }
         broker.run_for(LOOK_EVERY)?;
     }

@@ -81,7 +81,7 @@ impl CorruptionReport {
             return Ok(());
         }
         let told = |kind| OUTCOMES[1..].iter().map(|&outcome| self.flips(kind, outcome)).sum::<u64>();
-        let too_little = |what: &str| Err(CorruptionError::ProvesTooLittle(what.to_owned()));
+        let too_little = |what: &str| Err(CorruptionError::InsufficientCoverage(what.to_owned()));
         if let Some(kind) = KINDS.into_iter().find(|kind| told(*kind) == 0) {
             return too_little(&format!("no bit of a {kind} was told"));
         }

@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use ringmain::host::ShardHost;
 use ringmain::host::mail::{Mail, QUEUE_ROOM};
 use ringmain_shard::compaction::{Compacted, Compaction};
-use ringmain_shard::computation::{ComputationToken, Outcome, Uncomputed};
+use ringmain_shard::computation::{ComputationError, ComputationToken, Outcome};
 use ringmain_shard::effect::{Effect, Effects, FileId, FileToken, StopReason};
 use ringmain_shard::event::{ConnectionId, Event, FileError, FileOutcome, Listener, Received};
 use ringmain_shard::host::Host;
@@ -40,7 +40,7 @@ pub(super) enum Arrival {
     /// A compaction has written a segment, or ended.
     Compacted { compacted: Compacted },
     /// A computation ended.
-    Computed { token: ComputationToken, result: Result<Outcome, Uncomputed> },
+    Computed { token: ComputationToken, result: Result<Outcome, ComputationError> },
     /// The node is to stop.
     Shutdown,
 }

@@ -187,6 +187,6 @@ pub(super) fn draw_sharing(seed: u64) -> Option<SharingConfig> {
         part_bytes_min: *random.pick(&[1, 1, 1_000]),
         percent_min: *random.pick(&[0, 1, 1, 3, 10]),
         states_bytes_max: 64 << 10,
-        look_every: Duration::from_millis(*random.pick(&[3, 40, 300_000])),
+        sparse_scan_every: Duration::from_millis(*random.pick(&[3, 40, 300_000])),
     })
 }

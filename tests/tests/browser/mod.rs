@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 /// What a page may take until it shows what is waited for.
 const SHOWN_WITHIN: Duration = Duration::from_secs(20);
 /// Interval between two checks.
-const LOOKED_AT_EVERY: Duration = Duration::from_millis(50);
+const POLLED_EVERY: Duration = Duration::from_millis(50);
 
 /// A browser with one page.
 #[derive(Debug)]
@@ -111,7 +111,7 @@ impl Browser {
                     self.complaints
                 );
             }
-            std::thread::park_timeout(LOOKED_AT_EVERY);
+            std::thread::park_timeout(POLLED_EVERY);
         }
     }
 

@@ -13,7 +13,7 @@ use ringmain_client::{
     ClientConfig, ClusterDescription, ConsumerConfig, CreateTopicRequest, PartitionIndex, ProduceRecord,
     ProducerConfig, Start, TimestampMs, Tls, TopicReplicas,
 };
-use ringmain_tests::fixture::unpack_kept;
+use ringmain_tests::fixture::unpack_fixture;
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::cluster::NO_NODE;
 use ringmain_wire::native::messages::{Counter, TIMESTAMP_END, TIMESTAMP_START};
@@ -356,7 +356,7 @@ fn directories_of_the_first_release_become_the_first_of_a_cluster() {
         // The one that has left it.
         cluster.peers[0].node = NodeId(0);
         let directory = cluster.directories[0].path().to_owned();
-        unpack_kept(name, &directory).unwrap();
+        unpack_fixture(name, &directory).unwrap();
         let options = ServeOptions { node: NodeId(0), ..ServeOptions::small(directory, 2) };
         let alone = Setup::new(options).start().unwrap();
         let before = ends(&client_of(&alone));

@@ -7,7 +7,7 @@ use ringmain_client::blocking::Client;
 use ringmain_client::{
     ConsumerConfig, CreateTopicRequest, PartitionIndex, ProduceRecord, ProducerConfig, Start,
 };
-use ringmain_tests::fixture::unpack_kept;
+use ringmain_tests::fixture::unpack_fixture;
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::layout::{DecommissionRequest, LayoutResponse, PartitionMove, ReassignRequest};
 
@@ -81,7 +81,7 @@ impl Nodes {
 fn a_directory_of_each_release_becomes_the_first_of_three_and_leaves_all_its_records_behind() {
     for name in ["data-directory-1", "data-directory-2"] {
         let mut nodes = Nodes::new();
-        unpack_kept(name, nodes.directories[0].path()).unwrap();
+        unpack_fixture(name, nodes.directories[0].path()).unwrap();
         let first = nodes.start(0, None);
         let before = ends(&nodes.client(0));
         assert!(before.iter().any(|(.., start, end)| end > start), "{before:?}");

@@ -117,8 +117,8 @@ fn what_somebody_else_has_changed_since_is_left_alone() {
 #[test]
 fn a_setting_that_the_kernel_ignores_has_failed() {
     /// A host that accepts every write but changes nothing.
-    struct Deaf(Record);
-    impl Host for Deaf {
+    struct IgnoringHost(Record);
+    impl Host for IgnoringHost {
         fn read(&self, _: &str) -> io::Result<String> {
             Ok("1".to_owned())
         }
@@ -133,7 +133,7 @@ fn a_setting_that_the_kernel_ignores_has_failed() {
             Ok(())
         }
     }
-    let mut host = Deaf(Record::default());
+    let mut host = IgnoringHost(Record::default());
     let applied = apply(&mut host, &settings(&[("a", "2")])).unwrap();
     assert_eq!((applied.written.len(), applied.failed.len(), host.0), (0, 1, Record::default()));
 }

@@ -19,7 +19,7 @@ pub(super) const IDLE_STATES: Check = Check {
 
 fn idle_states(capture: &Capture) -> Seen {
     /// A tenth of what a synced write takes on a fast disk.
-    const LEAVING_MAX_US: u64 = 20;
+    const EXIT_LATENCY_MAX_US: u64 = 20;
     let mut slowest_us = None;
     let mut settings = Vec::new();
     for (path, latency) in capture.each(CORES, "/latency") {
@@ -31,7 +31,7 @@ fn idle_states(capture: &Capture) -> Seen {
             continue;
         }
         slowest_us = slowest_us.max(Some(latency_us));
-        if latency_us > LEAVING_MAX_US {
+        if latency_us > EXIT_LATENCY_MAX_US {
             settings.push(Setting { path: disable, value: "1".to_owned() });
         }
     }

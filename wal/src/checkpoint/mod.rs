@@ -23,7 +23,7 @@ use crate::layout::{put, u32_at, u64_at};
 pub const FORMAT_VERSION: u32 = 1;
 
 const MAGIC: [u8; 8] = *b"RMCHECKP";
-const CRC_PLACE: usize = 12;
+const CRC_FIELD_OFFSET: usize = 12;
 const HEADER_BYTES: usize = 32;
 
 /// The logs that recovery needs, and the ends of those that have been served. View: node.
@@ -95,7 +95,7 @@ impl Checkpoint {
         put(&mut bytes, 16, &self.write_number.to_le_bytes());
         put(&mut bytes, 24, &length.to_le_bytes());
         let crc = crc(&bytes);
-        put(&mut bytes, CRC_PLACE, &crc.to_le_bytes());
+        put(&mut bytes, CRC_FIELD_OFFSET, &crc.to_le_bytes());
         bytes.resize(round_up(bytes.len()), 0);
         Ok(bytes)
     }
@@ -185,7 +185,7 @@ pub fn decode(bytes: &[u8], slot: usize) -> Result<Checkpoint, CheckpointError> 
     }
     let end = HEADER_BYTES.saturating_add(u32_at(bytes, 24) as usize);
     let bytes = bytes.get(..end).ok_or(CheckpointError::Damaged)?;
-    if crc(bytes) != u32_at(bytes, CRC_PLACE) {
+    if crc(bytes) != u32_at(bytes, CRC_FIELD_OFFSET) {
         return Err(CheckpointError::Damaged);
     }
     let found = u32_at(bytes, 8);
@@ -200,7 +200,7 @@ pub fn decode(bytes: &[u8], slot: usize) -> Result<Checkpoint, CheckpointError> 
 
 /// Returns the CRC of header and body, excluding the CRC field.
 fn crc(bytes: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(&bytes[..CRC_PLACE]), &bytes[CRC_PLACE + 4..])
+    crc32c::crc32c_append(crc32c::crc32c(&bytes[..CRC_FIELD_OFFSET]), &bytes[CRC_FIELD_OFFSET + 4..])
 }
 
 #[cfg(test)]

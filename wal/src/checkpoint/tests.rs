@@ -29,7 +29,7 @@ fn slots(write_number: u64) -> [Vec<u8>; 2] {
 fn seal(bytes: &mut [u8]) {
     let end = HEADER_BYTES + u32_at(bytes, 24) as usize;
     let crc = crc(&bytes[..end]);
-    put(bytes, CRC_PLACE, &crc.to_le_bytes());
+    put(bytes, CRC_FIELD_OFFSET, &crc.to_le_bytes());
 }
 
 #[test]

@@ -120,7 +120,7 @@ impl LogFiles {
     }
 
     /// Sets whether a group that fits no file gets another one although the limit is reached.
-    pub(super) fn let_exceed(&mut self, may_exceed: bool) {
+    pub(super) fn allow_exceeding_limit(&mut self, may_exceed: bool) {
         self.may_exceed = may_exceed;
     }
 
@@ -314,7 +314,7 @@ mod tests {
     fn what_lets_files_go_gets_one_beyond_the_limit_and_nothing_is_made_ahead_there() {
         let mut files = filled(6);
         files.place(Sequence(15), 4096);
-        files.let_exceed(true);
+        files.allow_exceeding_limit(true);
         assert_eq!(files.poll_prepare(4096), None, "it fits the file in use");
         files.place(Sequence(16), 4096);
         assert_eq!(files.poll_prepare(0), None, "nothing waits");
@@ -322,7 +322,7 @@ mod tests {
         files.handle_ready(8, 8192);
         assert_eq!(files.spare_bytes(), 8192, "that leaves no room for anything else");
         files.place(Sequence(17), 8192);
-        files.let_exceed(false);
+        files.allow_exceeding_limit(false);
         assert_eq!(files.poll_prepare(4096), None);
     }
 

@@ -6,7 +6,7 @@ use bytes::{BufMut, BytesMut};
 use ringmain_wire::batch;
 
 use super::entry::{AppendOptions, FlushBound};
-use crate::block::{BLOCK_BYTES, aligned_room, is_whole_blocks, round_up};
+use crate::block::{BLOCK_BYTES, aligned_with_capacity, is_whole_blocks, round_up};
 use crate::group::{ENTRY_HEAD_BYTES, EntryHead, GROUP_HEADER_BYTES, group_bytes};
 
 /// An entry larger than the chunk size divided by this gets a chunk this many times as large; one that fits no chunk gets exactly what it
@@ -14,7 +14,7 @@ use crate::group::{ENTRY_HEAD_BYTES, EntryHead, GROUP_HEADER_BYTES, group_bytes}
 /// themselves.
 const LARGE_CHUNK_PARTS: usize = 4;
 /// Number of blocks pre-faulted at a time.
-const TOUCHED_BLOCKS: usize = 8;
+const PREFAULT_BLOCKS: usize = 8;
 
 /// A closed group, complete except for its header.
 #[derive(Debug)]
@@ -62,7 +62,7 @@ pub(super) struct Gather {
     /// A large chunk allocated in advance.
     next_chunk: Option<BytesMut>,
     /// Bytes known to be pre-faulted, from the front of the chunk and on into the next one.
-    touched_bytes: usize,
+    prefaulted_bytes: usize,
     /// The open group's entries; a group is open if there are any.
     heads: Vec<EntryHead>,
     /// The durability that those entries require. Meaningless if there are none.
@@ -79,7 +79,7 @@ impl Gather {
             chunk: BytesMut::new(),
             chunk_left: 0,
             next_chunk: None,
-            touched_bytes: 0,
+            prefaulted_bytes: 0,
             heads: Vec::new(),
             durability: GroupDurability::Synced,
             closed: VecDeque::new(),
@@ -134,7 +134,7 @@ impl Gather {
     }
 
     /// Pre-faults the next group's first block. Otherwise the page fault would delay a record.
-    pub(super) fn touch_ahead(&mut self) {
+    pub(super) fn prefault_next_block(&mut self) {
         if self.chunk.is_empty() && self.chunk_left > 0 {
             self.chunk.put_u8(0);
             core::hint::black_box(&mut self.chunk).clear();
@@ -142,27 +142,27 @@ impl Gather {
     }
 
     /// Returns whether a full group might incur page faults, in this chunk or the next.
-    pub(super) fn lacks_memory_ahead(&self) -> bool {
-        self.touched_bytes < 2 * self.group_bytes_max
+    pub(super) fn needs_prefault(&self) -> bool {
+        self.prefaulted_bytes < 2 * self.group_bytes_max
     }
 
     /// Pre-faults a few more blocks.
-    pub(super) fn touch_further(&mut self) {
-        for _ in 0..TOUCHED_BLOCKS {
-            if !self.lacks_memory_ahead() {
+    pub(super) fn prefault_more(&mut self) {
+        for _ in 0..PREFAULT_BLOCKS {
+            if !self.needs_prefault() {
                 return;
             }
             let large_bytes = LARGE_CHUNK_PARTS * self.chunk_bytes;
-            let (chunk, position) = match self.touched_bytes.checked_sub(self.chunk_left) {
-                None => (&mut self.chunk, self.touched_bytes),
+            let (chunk, position) = match self.prefaulted_bytes.checked_sub(self.chunk_left) {
+                None => (&mut self.chunk, self.prefaulted_bytes),
                 Some(position) => {
-                    (self.next_chunk.get_or_insert_with(|| aligned_room(large_bytes)), position)
+                    (self.next_chunk.get_or_insert_with(|| aligned_with_capacity(large_bytes)), position)
                 }
             };
             if let Some(position) = position.checked_sub(chunk.len()) {
                 core::hint::black_box(chunk.spare_capacity_mut()[position].write(0));
             }
-            self.touched_bytes += BLOCK_BYTES;
+            self.prefaulted_bytes += BLOCK_BYTES;
         }
     }
 
@@ -214,12 +214,12 @@ impl Gather {
     fn change_chunk(&mut self, needed: usize) {
         let large_bytes = LARGE_CHUNK_PARTS * self.chunk_bytes;
         if let Some(next) = self.next_chunk.take_if(|_| needed <= self.chunk_bytes) {
-            self.touched_bytes = self.touched_bytes.saturating_sub(self.chunk_left);
+            self.prefaulted_bytes = self.prefaulted_bytes.saturating_sub(self.chunk_left);
             (self.chunk, self.chunk_left) = (next, large_bytes);
         } else {
             let is_large = (self.chunk_bytes / LARGE_CHUNK_PARTS + 1..=self.chunk_bytes).contains(&needed);
             let bytes = if is_large { large_bytes } else { self.chunk_bytes.max(needed) };
-            (self.chunk, self.chunk_left, self.touched_bytes) = (aligned_room(bytes), bytes, 0);
+            (self.chunk, self.chunk_left, self.prefaulted_bytes) = (aligned_with_capacity(bytes), bytes, 0);
         }
     }
 
@@ -243,7 +243,7 @@ impl Gather {
         let bytes = self.chunk.split();
         assert!(is_aligned(&bytes) && is_whole_blocks(bytes.len() as u64), "a group outgrew its chunk");
         self.chunk_left -= bytes.len();
-        self.touched_bytes = self.touched_bytes.saturating_sub(bytes.len());
+        self.prefaulted_bytes = self.prefaulted_bytes.saturating_sub(bytes.len());
         let directory_position = u32::try_from(directory_position).expect("groups are far below 4 GiB");
         let durability = if heads.is_empty() { GroupDurability::Synced } else { self.durability };
         GatheredGroup { bytes, heads, directory_position, directory_crc, durability }
@@ -290,10 +290,10 @@ mod tests {
         for bytes in [100, 40_000, 9_000, 60_000, 5 * CHUNK_BYTES, 100, 3 * CHUNK_BYTES, 40_000].repeat(5) {
             append(&mut plain, bytes);
             append(&mut touching, bytes);
-            (0..4).for_each(|_| touching.touch_further());
-            assert!(!touching.lacks_memory_ahead());
+            (0..4).for_each(|_| touching.prefault_more());
+            assert!(!touching.needs_prefault());
             assert_eq!(touching.pop_front().unwrap().bytes, plain.pop_front().unwrap().bytes);
-            assert!(touching.lacks_memory_ahead());
+            assert!(touching.needs_prefault());
         }
     }
 }

@@ -58,8 +58,8 @@ pub struct GroupCommit {
     entries_upto: Sequence,
     /// No group handed out from this one on has an entry of the metadata partition.
     no_metadata_since: Sequence,
-    mark_told: Sequence,
-    stored_told: Sequence,
+    mark_reported: Sequence,
+    stored_reported: Sequence,
     /// Since when the log has been idle with an open gap, in nanoseconds.
     idle_since_ns: Option<u64>,
 }
@@ -81,8 +81,8 @@ impl GroupCommit {
             mark_written: Sequence::ZERO,
             entries_upto: Sequence::ZERO,
             no_metadata_since: Sequence::ZERO.next(),
-            mark_told: Sequence::ZERO,
-            stored_told: Sequence::ZERO,
+            mark_reported: Sequence::ZERO,
+            stored_reported: Sequence::ZERO,
             idle_since_ns: None,
             config,
         }
@@ -387,8 +387,8 @@ impl GroupCommit {
 
     /// Sets whether a waiting group may get a file beyond [`GroupCommitConfig::log_bytes_max`]. Allow this while entries that release files
     /// are waiting and may not fit. Otherwise the group and those files would wait for each other.
-    pub fn let_exceed(&mut self, may_exceed: bool) {
-        self.files.let_exceed(may_exceed);
+    pub fn allow_exceeding_limit(&mut self, may_exceed: bool) {
+        self.files.allow_exceeding_limit(may_exceed);
     }
 
     /// Returns the next file to prepare, each only once: first the initial file, then always one ahead, as long as the total stays within
@@ -440,19 +440,19 @@ impl GroupCommit {
     }
 
     /// Pre-faults the next group's first block, off the critical path, so that the next append is slightly faster.
-    pub fn touch_ahead(&mut self) {
-        self.gather.touch_ahead();
+    pub fn prefault_next_block(&mut self) {
+        self.gather.prefault_next_block();
     }
 
     /// Returns whether nothing is waiting to be written and a full group might incur page faults.
     #[must_use]
-    pub fn can_touch_further(&self) -> bool {
-        self.phase == Phase::Open && self.unwritten_bytes() == 0 && self.gather.lacks_memory_ahead()
+    pub fn can_prefault_more(&self) -> bool {
+        self.phase == Phase::Open && self.unwritten_bytes() == 0 && self.gather.needs_prefault()
     }
 
     /// Pre-faults a little of that memory, so that no append pays for all of it at once.
-    pub fn touch_further(&mut self) {
-        self.gather.touch_further();
+    pub fn prefault_more(&mut self) {
+        self.gather.prefault_more();
     }
 
     /// Returns the next sync to start, if one is needed. Call this after every event, after [`Self::poll_group`].
@@ -469,21 +469,21 @@ impl GroupCommit {
     /// last call.
     pub fn poll_stored(&mut self) -> Option<Sequence> {
         let stored = self.window.stored();
-        if self.phase == Phase::Poisoned || stored <= self.stored_told.max(self.window.mark()) {
+        if self.phase == Phase::Poisoned || stored <= self.stored_reported.max(self.window.mark()) {
             return None;
         }
-        self.stored_told = stored;
+        self.stored_reported = stored;
         Some(stored)
     }
 
     /// Returns the durable LSN if it has advanced since the last call. Everything waiting for a group up to it may proceed.
     pub fn poll_durable(&mut self) -> Option<Sequence> {
         let mark = self.window.mark();
-        if self.phase == Phase::Poisoned || mark == self.mark_told {
+        if self.phase == Phase::Poisoned || mark == self.mark_reported {
             return None;
         }
-        assert!(mark > self.mark_told, "the mark moved back");
-        self.mark_told = mark;
+        assert!(mark > self.mark_reported, "the mark moved back");
+        self.mark_reported = mark;
         Some(mark)
     }
 

@@ -18,7 +18,7 @@ const MAGIC: [u8; 4] = *b"RMGL";
 /// Marks the last group of a log that was closed cleanly.
 const FLAG_CLOSED: u16 = 1;
 /// Offset of the CRC, which covers everything before it.
-const CRC_PLACE: usize = GROUP_HEADER_BYTES - 4;
+const CRC_FIELD_OFFSET: usize = GROUP_HEADER_BYTES - 4;
 
 const _: () = assert!(GROUP_HEADER_BYTES.is_multiple_of(8) && GROUP_HEADER_BYTES < BLOCK_BYTES);
 
@@ -72,8 +72,8 @@ impl GroupHeader {
         put(bytes, 48, &self.directory_position.to_le_bytes());
         put(bytes, 52, &self.directory_crc.to_le_bytes());
         put(bytes, 56, &self.entries.to_le_bytes());
-        let crc = crc32c::crc32c(&bytes[..CRC_PLACE]);
-        put(bytes, CRC_PLACE, &crc.to_le_bytes());
+        let crc = crc32c::crc32c(&bytes[..CRC_FIELD_OFFSET]);
+        put(bytes, CRC_FIELD_OFFSET, &crc.to_le_bytes());
         crc
     }
 
@@ -86,7 +86,7 @@ impl GroupHeader {
         if !bytes.starts_with(&MAGIC) {
             return Err(GroupDamage::NotAGroup);
         }
-        if crc32c::crc32c(&bytes[..CRC_PLACE]) != u32_at(bytes, CRC_PLACE) {
+        if crc32c::crc32c(&bytes[..CRC_FIELD_OFFSET]) != u32_at(bytes, CRC_FIELD_OFFSET) {
             return Err(GroupDamage::HeaderCrc);
         }
         if u64_at(bytes, 8) != salt.0 {
@@ -130,7 +130,7 @@ impl GroupHeader {
 
     /// Returns the CRC of the header at the start of `bytes`, from which the header was decoded.
     pub(crate) fn crc_at(bytes: &[u8]) -> u32 {
-        u32_at(bytes, CRC_PLACE)
+        u32_at(bytes, CRC_FIELD_OFFSET)
     }
 
     /// Returns whether `bytes` are a damaged header that is still recognisable as that of group `sequence`.

@@ -11,24 +11,24 @@ use crate::layout::{put, u32_at, u64_at};
 
 /// Size of a note: a group's sequence and the CRC-32C.
 const NOTE_BYTES: usize = 12;
-const CRC_PLACE: usize = 8;
+const CRC_FIELD_OFFSET: usize = 8;
 
 /// Writes the note that no group from `since` up to the previous one has a metadata entry. The header must already be in `group`.
 pub(crate) fn write(header: &GroupHeader, since: Sequence, group: &mut [u8]) {
     let header_crc = GroupHeader::crc_at(group);
     let Some(note) = place(header).and_then(|place| group.get_mut(place)) else { return };
     put(note, 0, &since.0.to_le_bytes());
-    let crc = crc32c::crc32c_append(header_crc, &note[..CRC_PLACE]);
-    put(note, CRC_PLACE, &crc.to_le_bytes());
+    let crc = crc32c::crc32c_append(header_crc, &note[..CRC_FIELD_OFFSET]);
+    put(note, CRC_FIELD_OFFSET, &crc.to_le_bytes());
 }
 
 /// Reads the group's note. Returns `None` if it is missing or damaged.
 pub(crate) fn read(header: &GroupHeader, group: &[u8]) -> Option<Sequence> {
     let note = group.get(place(header)?)?;
-    let crc = crc32c::crc32c_append(GroupHeader::crc_at(group), &note[..CRC_PLACE]);
+    let crc = crc32c::crc32c_append(GroupHeader::crc_at(group), &note[..CRC_FIELD_OFFSET]);
     let since = Sequence(u64_at(note, 0));
     // The first group has number 1, so zeroes are never a note, whatever the header's CRC.
-    (crc == u32_at(note, CRC_PLACE) && since > Sequence::ZERO).then_some(since)
+    (crc == u32_at(note, CRC_FIELD_OFFSET) && since > Sequence::ZERO).then_some(since)
 }
 
 /// Returns the range of the note within the group, if it fits.

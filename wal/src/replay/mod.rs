@@ -179,9 +179,9 @@ impl Replay {
             let block = self.window.peek(source, file, position, BLOCK_BYTES)?;
             let decoded = GroupHeader::decode(block, self.config.salt);
             let Some(header) = self.expected_header(place, decoded)? else {
-                let next_file = self.look_into_next_file(source)?;
+                let next_file = self.check_next_file(source)?;
                 if next_file != NextFile::HasIt {
-                    self.pass_missing_group(source, next_file)?;
+                    self.handle_missing_group(source, next_file)?;
                 }
                 continue;
             };
@@ -311,7 +311,7 @@ impl Replay {
             let is_past_mark = sequence > self.report.durable_upto;
             let is_unreadable = self.window.lacks(file, position, length);
             let is_gone = is_unreadable && usable_bytes(source, file)?.is_none();
-            if is_past_mark && !is_gone && !is_beside_header(&header, &lost) {
+            if is_past_mark && !is_gone && !is_in_header_sector(&header, &lost) {
                 ahead.groups_damaged += 1;
                 self.cut(place, &ahead);
                 return Ok(None);
@@ -336,7 +336,7 @@ impl Replay {
     }
 
     /// Checks whether the log continued in the next file, and if so moves there.
-    fn look_into_next_file(&mut self, source: &mut dyn LogSource) -> Result<NextFile, ReplayError> {
+    fn check_next_file(&mut self, source: &mut dyn LogSource) -> Result<NextFile, ReplayError> {
         if self.place.file == self.config.last_file {
             return Ok(NextFile::LacksIt);
         }
@@ -353,7 +353,7 @@ impl Replay {
     }
 
     /// Handles a missing group, which means corruption, a torn tail or simply the end of the log.
-    fn pass_missing_group(
+    fn handle_missing_group(
         &mut self,
         source: &mut dyn LogSource,
         next_file: NextFile,
@@ -365,14 +365,14 @@ impl Replay {
         let durable_upto = self.last_owned(ahead.durable_upto);
         self.report.durable_upto = durable_upto;
         if self.expected > durable_upto {
-            match self.mend_header(source)? {
+            match self.repair_header(source)? {
                 HeaderLeft::All => return Ok(()),
                 HeaderLeft::Part => ahead.groups_damaged += 1,
                 HeaderLeft::Nothing => {}
             }
         }
         let mut lost_upto = durable_upto;
-        let unreadable = self.unreadable_place(next_file, &ahead);
+        let unreadable = self.unreadable_position(next_file, &ahead);
         if let Some(Place { file, .. }) = unreadable {
             if usable_bytes(source, file)?.is_none() {
                 let last = ahead.first.map_or(self.expected, |(_, sequence)| sequence.previous());
@@ -402,7 +402,7 @@ impl Replay {
 
     /// Returns an unreadable position at which the expected group may be: its own, or the start of the next file if no later group is in
     /// this one.
-    fn unreadable_place(&self, next_file: NextFile, ahead: &Ahead) -> Option<Place> {
+    fn unreadable_position(&self, next_file: NextFile, ahead: &Ahead) -> Option<Place> {
         let Place { file, position } = self.place;
         if self.window.lacks(file, position, BLOCK_BYTES) {
             return Some(self.place);
@@ -452,7 +452,7 @@ impl Replay {
 }
 
 /// Returns whether some of a group's lost data was in the same sector as its intact header.
-fn is_beside_header(header: &GroupHeader, lost: &Lost) -> bool {
+fn is_in_header_sector(header: &GroupHeader, lost: &Lost) -> bool {
     match lost {
         Lost::Entries(damaged) => damaged.iter().any(|head| head.range().end <= SECTOR_BYTES),
         Lost::Groups => header.directory_range().end <= SECTOR_BYTES,

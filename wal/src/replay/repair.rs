@@ -23,7 +23,7 @@ pub(super) enum HeaderLeft {
 impl Replay {
     /// Searches for the expected group's header at its position and at the start of the next file. If one bit is wrong, corrects it in the
     /// window and moves there.
-    pub(super) fn mend_header(&mut self, source: &mut dyn LogSource) -> Result<HeaderLeft, ReplayError> {
+    pub(super) fn repair_header(&mut self, source: &mut dyn LogSource) -> Result<HeaderLeft, ReplayError> {
         let mut left = HeaderLeft::Nothing;
         let next = Place { file: self.place.file + 1, position: 0 };
         let has_next = self.place.file < self.config.last_file;

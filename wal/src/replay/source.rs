@@ -23,7 +23,7 @@ pub struct ReadFailed {
 
 impl ReadFailed {
     /// Returns whether the device could not return the stored data (`EIO`), which says nothing about neighbouring data.
-    const fn is_of_device(self) -> bool {
+    const fn is_device_error(self) -> bool {
         const EIO: i32 = 5;
         self.errno == EIO
     }
@@ -56,7 +56,7 @@ pub trait LogSource {
 pub(super) fn usable_bytes(source: &mut dyn LogSource, file: u32) -> Result<Option<u64>, ReplayError> {
     match source.file_bytes(file) {
         Ok(bytes) => Ok(bytes.map(|bytes| bytes - bytes % BLOCK_BYTES as u64)),
-        Err(error) if error.is_of_device() => Ok(None),
+        Err(error) if error.is_device_error() => Ok(None),
         Err(error) => Err(ReplayError::Read { file, position: 0, error }),
     }
 }
@@ -143,8 +143,8 @@ impl ReadWindow {
             match source.read_at(self.file, position, &mut bytes[filled..end]) {
                 Ok(0) => break,
                 Ok(read) => filled += read,
-                Err(error) if error.is_of_device() && !is_refused => is_refused = true,
-                Err(error) if error.is_of_device() && self.unreadable.len() < UNREADABLE_BLOCKS_MAX => {
+                Err(error) if error.is_device_error() && !is_refused => is_refused = true,
+                Err(error) if error.is_device_error() && self.unreadable.len() < UNREADABLE_BLOCKS_MAX => {
                     self.unreadable.insert((self.file, position - in_block));
                     bytes[filled..end].fill(UNREADABLE);
                     filled = end;

@@ -275,8 +275,8 @@ mod tests {
             let (given, end) = scan(&bytes, Some(Offset(10)));
             match place - start {
                 0..8 => {
-                    let is_told = matches!(end, ScanEnd::Damaged { .. });
-                    prop_assert!(given == victim && is_told);
+                    let is_reported = matches!(end, ScanEnd::Damaged { .. });
+                    prop_assert!(given == victim && is_reported);
                 }
                 // A length may claim more than there is.
                 8..12 => prop_assert!(given == victim && end != ScanEnd::Done),

@@ -23,7 +23,7 @@ pub const TRAILER_BYTES: usize = 2 * TABLE_BYTES;
 
 /// `RMSH`, and format version 1.
 const BEGINNING: [u8; 8] = *b"RMSH\x01\0\0\0";
-const CRC_PLACE: usize = TABLE_BYTES - 4;
+const CRC_FIELD_OFFSET: usize = TABLE_BYTES - 4;
 const PART_BYTES: usize = 32;
 const PIECE_BYTES: usize = 8;
 
@@ -78,13 +78,13 @@ impl Table {
                 out.extend_from_slice(&piece.length.to_le_bytes());
             }
         }
-        if out.len() > CRC_PLACE {
+        if out.len() > CRC_FIELD_OFFSET {
             return None;
         }
         let mut trailer = aligned_zeroes(TRAILER_BYTES);
         trailer[..out.len()].copy_from_slice(&out);
-        let crc = crc32c::crc32c(&trailer[..CRC_PLACE]);
-        trailer[CRC_PLACE..TABLE_BYTES].copy_from_slice(&crc.to_le_bytes());
+        let crc = crc32c::crc32c(&trailer[..CRC_FIELD_OFFSET]);
+        trailer[CRC_FIELD_OFFSET..TABLE_BYTES].copy_from_slice(&crc.to_le_bytes());
         trailer.copy_within(..TABLE_BYTES, TABLE_BYTES);
         Some(trailer.freeze())
     }
@@ -98,7 +98,7 @@ impl Table {
     /// Decodes the copy of the table at the start of `bytes`. Returns `None` if it is damaged.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let (covered, crc) = bytes.get(..TABLE_BYTES)?.split_at(CRC_PLACE);
+        let (covered, crc) = bytes.get(..TABLE_BYTES)?.split_at(CRC_FIELD_OFFSET);
         let fields = covered.strip_prefix(&BEGINNING)?;
         if crc != crc32c::crc32c(covered).to_le_bytes() {
             return None;

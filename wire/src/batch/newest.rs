@@ -6,7 +6,7 @@ impl BatchHeader {
     /// Returns whether the maximum timestamp is unset (-1 or 0), as some producers leave it. Brokers correct that before they accept a
     /// batch, but older versions did not.
     #[inline]
-    pub const fn leaves_time_open(&self) -> bool {
+    pub const fn lacks_max_timestamp(&self) -> bool {
         self.records > 0
             && self.max_timestamp.get() <= 0
             && matches!(self.timestamp_type(), TimestampType::CreateTime)
@@ -18,8 +18,8 @@ impl BatchHeader {
     #[must_use]
     pub fn with_newest_time(self, batch: &[u8], decompressed_bytes_max: usize) -> Self {
         let is_plain = self.codec() == Ok(Codec::None);
-        let is_told = self.records == 0 || self.timestamp_type() == TimestampType::LogAppendTime;
-        if is_told || !is_plain && !self.leaves_time_open() {
+        let is_reported = self.records == 0 || self.timestamp_type() == TimestampType::LogAppendTime;
+        if is_reported || !is_plain && !self.lacks_max_timestamp() {
             return self;
         }
         let newest = RecordCheck::default().check(batch, decompressed_bytes_max, |_| {});

@@ -56,8 +56,8 @@ pub use self::requests::{
     ListChange, Outcome, PaceTold, ProduceOn, ProducedOn, Question, ReadOn, RecordsOn, Sought,
 };
 pub use self::transactions::{
-    AskTransaction, EnrolledCommit, TransactionAnswer, TransactionAnswered, TransactionQuestion,
-    TransactionWish,
+    AskTransaction, EnrolledCommit, TransactionAnswered, TransactionOperation, TransactionReply,
+    TransactionalIdAction,
 };
 use crate::ids::{NodeId, ShardId};
 use crate::native::frame::{self, Body};

@@ -17,7 +17,7 @@ pub struct AskTransaction {
     /// The partition.
     pub partition: PartitionId,
     /// The requested operation.
-    pub question: TransactionQuestion,
+    pub question: TransactionOperation,
 }
 
 /// Response to [`AskTransaction`].
@@ -26,14 +26,14 @@ pub struct TransactionAnswered {
     /// The ID of the request.
     pub request: u64,
     /// The result.
-    pub answer: TransactionAnswer,
+    pub answer: TransactionReply,
 }
 
 /// The operation of a transaction request.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
-pub enum TransactionQuestion {
+pub enum TransactionOperation {
     /// To a coordinator: an action on one transactional ID.
-    About(String, TransactionWish),
+    About(String, TransactionalIdAction),
     /// To a coordinator: list its transactional IDs.
     List {
         /// Lists only IDs whose transactions have not ended in all partitions.
@@ -47,7 +47,7 @@ pub enum TransactionQuestion {
 
 /// An action on a transactional ID.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
-pub enum TransactionWish {
+pub enum TransactionalIdAction {
     /// A producer takes over the ID.
     Init {
         /// A transaction that is open for longer is aborted.
@@ -82,11 +82,11 @@ pub enum TransactionWish {
 }
 
 // Older nodes read the variants that they know only while the archived size stays the same.
-const _: () = assert!(size_of::<ArchivedTransactionWish>() == 20);
+const _: () = assert!(size_of::<ArchivedTransactionalIdAction>() == 20);
 
 /// The result of a transaction request.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
-pub enum TransactionAnswer {
+pub enum TransactionReply {
     /// Success, with the producer ID and epoch that hold the transactional ID from now on.
     Holder(Incarnation),
     /// The partitions belong to the open transaction, as recorded at this position of the coordinator's log.
@@ -101,7 +101,7 @@ pub enum TransactionAnswer {
     Refused(TransactionErrorCode, Option<String>),
 }
 
-impl From<TransactionErrorCode> for TransactionAnswer {
+impl From<TransactionErrorCode> for TransactionReply {
     fn from(code: TransactionErrorCode) -> Self {
         Self::Refused(code, None)
     }

@@ -20,7 +20,7 @@ pub(super) const PARTITIONS: usize = 2;
 
 /// The fault that the broker simulates, if any.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Honesty {
+pub(super) enum BrokerBehavior {
     Honest,
     /// Acknowledges its fifth batch without storing it.
     Forgets,
@@ -49,13 +49,13 @@ pub(super) struct Stored {
     pub(super) gone: bool,
 }
 
-pub(super) fn start_broker(behavior: Honesty) -> (SocketAddr, Arc<Mutex<Stored>>) {
+pub(super) fn start_broker(behavior: BrokerBehavior) -> (SocketAddr, Arc<Mutex<Stored>>) {
     start_broker_behind(behavior, None)
 }
 
 /// Starts the broker, with TLS if a configuration is given.
 pub(super) fn start_broker_behind(
-    behavior: Honesty,
+    behavior: BrokerBehavior,
     tls: Option<Arc<ServerConfig>>,
 ) -> (SocketAddr, Arc<Mutex<Stored>>) {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
@@ -85,7 +85,7 @@ fn serve(
     mut socket: impl Read + Write,
     stored: &Mutex<Stored>,
     arrived: &Condvar,
-    behavior: Honesty,
+    behavior: BrokerBehavior,
     port: u16,
 ) {
     let mut received = Vec::new();
@@ -102,7 +102,7 @@ fn serve(
                 return;
             }
             let answer = answer(&request, &mut stored, behavior, port);
-            stored.gone = behavior == Honesty::Dies && stored.produced == 5;
+            stored.gone = behavior == BrokerBehavior::Dies && stored.produced == 5;
             drop(stored);
             if request.header.api == Api::Produce.number() {
                 arrived.notify_all();
@@ -115,7 +115,7 @@ fn serve(
     }
 }
 
-fn answer(request: &Frame<'_>, stored: &mut Stored, behavior: Honesty, port: u16) -> Vec<u8> {
+fn answer(request: &Frame<'_>, stored: &mut Stored, behavior: BrokerBehavior, port: u16) -> Vec<u8> {
     fn reply<T: Body>(request: &Frame<'_>, body: &T, payload: &[u8]) -> Vec<u8> {
         let length = u32::try_from(payload.len()).unwrap();
         let head = frame::encode(request.header.api, true, 0, request.header.correlation, body, length);
@@ -135,7 +135,7 @@ fn answer(request: &Frame<'_>, stored: &mut Stored, behavior: Honesty, port: u16
             let create: CreateTopicRequest = frame::decode(request.body).unwrap();
             assert_eq!(create.partitions as usize, PARTITIONS);
             stored.topic = Some(create.name);
-            if let Honesty::CreatesNone(code) = behavior {
+            if let BrokerBehavior::CreatesNone(code) = behavior {
                 let (api, correlation) = (request.header.api, request.header.correlation);
                 return frame::encode_error(api, correlation, code, "not here").to_vec();
             }
@@ -195,13 +195,13 @@ fn append(
     stored: &mut Stored,
     partition: PartitionIndex,
     bytes: &[u8],
-    behavior: Honesty,
+    behavior: BrokerBehavior,
 ) -> ProduceResponse {
     let partition = partition.get() as usize;
     batch::check(bytes).unwrap();
     stored.produced += 1;
     let mut part = ProducedPart { base_offset: Offset(stored.next[partition]), ..ProducedPart::default() };
-    if behavior == Honesty::Refuses && stored.produced.is_multiple_of(3) {
+    if behavior == BrokerBehavior::Refuses && stored.produced.is_multiple_of(3) {
         part.error = ErrorCode::OverBudget.number();
         return ProduceResponse { parts: vec![part] };
     }
@@ -212,9 +212,9 @@ fn append(
         stored.partitions[partition].push(bytes);
     };
     match (behavior, stored.produced == 5) {
-        (Honesty::Forgets, true) => {}
-        (Honesty::Repeats, true) => (0..2).for_each(|_| store(bytes)),
-        (Honesty::Swaps, true) => stored.held_back[partition] = Some(bytes.to_vec()),
+        (BrokerBehavior::Forgets, true) => {}
+        (BrokerBehavior::Repeats, true) => (0..2).for_each(|_| store(bytes)),
+        (BrokerBehavior::Swaps, true) => stored.held_back[partition] = Some(bytes.to_vec()),
         _ => {
             store(bytes);
             if let Some(held_back) = stored.held_back[partition].take() {

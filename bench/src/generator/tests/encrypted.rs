@@ -7,7 +7,7 @@ use rustls::ServerConfig;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::PrivateKeyDer;
 
-use super::broker::{Honesty, start_broker_behind};
+use super::broker::{BrokerBehavior, start_broker_behind};
 use super::*;
 
 #[expect(deprecated, reason = "as everywhere here")]
@@ -34,7 +34,7 @@ fn large_records_go_both_ways_over_tls() {
     let directory = tempfile::tempdir().unwrap();
     let trusted = directory.path().join("ca.pem");
     std::fs::write(&trusted, certificate).unwrap();
-    let (address, _) = start_broker_behind(Honesty::Honest, Some(config));
+    let (address, _) = start_broker_behind(BrokerBehavior::Honest, Some(config));
     let at = |host: &str| format!("{host}:{}?ca={}", address.port(), trusted.display());
     let scenario = Scenario { record_bytes: RecordBytes::Fixed(100_000), ..scenario() };
     let run = measured(&measurement(&at("localhost"), scenario.clone()), &Stop::default()).unwrap();

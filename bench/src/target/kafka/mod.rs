@@ -182,7 +182,7 @@ fn wait_for_leaders(session: &mut Session, topic: &str, partitions: u32) -> Resu
             Ok(leaders) => format!("{} of {partitions} partitions have a leader", leaders.len()),
             Err(code) => error_code::name(code),
         };
-        check_patience(began, &format!("topic {topic}"), &missing)?;
+        check_ready_timeout(began, &format!("topic {topic}"), &missing)?;
     }
 }
 
@@ -196,7 +196,7 @@ fn wait_until_served(
     let mut session = Session::connect(dialler, address)?;
     let began = Stopwatch::start();
     while let Some(code) = session.unserved(topic, partitions)? {
-        check_patience(began, &format!("topic {topic}"), &error_code::name(code))?;
+        check_ready_timeout(began, &format!("topic {topic}"), &error_code::name(code))?;
     }
     Ok(())
 }
@@ -206,13 +206,13 @@ fn wait_for_producer(session: &mut Session) -> Result<(ProducerId, ProducerEpoch
     loop {
         match session.init_producer()? {
             Some(identity) => return Ok(identity),
-            None => check_patience(began, "a producer id", "the broker is still starting")?,
+            None => check_ready_timeout(began, "a producer id", "the broker is still starting")?,
         }
     }
 }
 
 /// Returns an error if the wait for `awaited` has timed out.
-fn check_patience(began: Stopwatch, awaited: &str, missing: &str) -> Result<(), TargetError> {
+fn check_ready_timeout(began: Stopwatch, awaited: &str, missing: &str) -> Result<(), TargetError> {
     if began.elapsed() < READY_MAX {
         return Ok(());
     }

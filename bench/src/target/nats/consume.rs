@@ -7,8 +7,8 @@ use super::message::{Delivery, Message, PONG, put_publish};
 
 /// Maximum outstanding bytes per connection, estimated from the largest message so far. Well below the 64 MiB at which a server disconnects
 /// a slow consumer.
-const OWED_BYTES_MAX: usize = 16 * 1024 * 1024;
-const OWED_MESSAGES_MAX: usize = 8192;
+const PULL_BYTES_MAX: usize = 16 * 1024 * 1024;
+const PULL_MESSAGES_MAX: usize = 8192;
 /// Assumed message size until the first one arrives: the server's default maximum.
 const MESSAGE_BYTES_FIRST: usize = 1024 * 1024;
 /// Approximate overhead of a message beyond its payload.
@@ -39,9 +39,9 @@ impl NatsConsumer {
     }
 
     /// Returns the maximum number of outstanding messages per stream.
-    fn owed_max(&self) -> usize {
+    fn outstanding_pulls_max(&self) -> usize {
         let message_bytes = self.message_bytes_largest.unwrap_or(MESSAGE_BYTES_FIRST);
-        (OWED_BYTES_MAX / message_bytes / self.pulls.len()).clamp(1, OWED_MESSAGES_MAX)
+        (PULL_BYTES_MAX / message_bytes / self.pulls.len()).clamp(1, PULL_MESSAGES_MAX)
     }
 
     fn take_record(
@@ -55,13 +55,13 @@ impl NatsConsumer {
         }
         let message_bytes = MESSAGE_HEAD_BYTES + delivery.payload.len();
         self.message_bytes_largest = self.message_bytes_largest.max(Some(message_bytes));
-        let owed_max = self.owed_max();
+        let outstanding_pulls_max = self.outstanding_pulls_max();
         let pull = self.pulls.get_mut(delivery.subject);
         let pull = pull.ok_or_else(|| ProtocolError::new(format!("a message of {}", delivery.subject)))?;
         take(pull.partition, delivery.payload);
         pull.owed = pull.owed.saturating_sub(1);
-        if pull.owed <= owed_max / 2 {
-            pull.ask(&self.inbox, owed_max, out);
+        if pull.owed <= outstanding_pulls_max / 2 {
+            pull.ask(&self.inbox, outstanding_pulls_max, out);
         }
         Ok(())
     }
@@ -83,8 +83,8 @@ impl Pull {
 
 impl Consumer for NatsConsumer {
     fn start(&mut self, out: &mut Vec<u8>) {
-        let owed_max = self.owed_max();
-        self.pulls.values_mut().for_each(|pull| pull.ask(&self.inbox, owed_max, out));
+        let outstanding_pulls_max = self.outstanding_pulls_max();
+        self.pulls.values_mut().for_each(|pull| pull.ask(&self.inbox, outstanding_pulls_max, out));
     }
 
     fn parse(

@@ -23,7 +23,7 @@ use session::Session;
 const PORT_DEFAULT: u16 = 4222;
 /// How long the server keeps an inactive consumer. Longer than any run, because some consumers start at the end. It is deleted with its
 /// stream.
-const CONSUMER_KEPT_NS: u64 = 48 * 3_600 * 1_000_000_000;
+const CONSUMER_INACTIVE_THRESHOLD_NS: u64 = 48 * 3_600 * 1_000_000_000;
 
 /// One NATS server with JetStream.
 #[derive(Debug)]
@@ -141,7 +141,7 @@ impl Target for NatsTarget {
                 "deliver_policy": "all",
                 "ack_policy": "none",
                 "mem_storage": true,
-                "inactive_threshold": CONSUMER_KEPT_NS,
+                "inactive_threshold": CONSUMER_INACTIVE_THRESHOLD_NS,
             });
             let consumer = json!({ "stream_name": stream, "config": settings });
             let created = session.request(&format!("CONSUMER.CREATE.{stream}"), &consumer)?;

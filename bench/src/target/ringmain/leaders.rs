@@ -55,7 +55,7 @@ impl Leaders for LeaderSearch {
                 return false;
             };
             // A new leader rejects records until enough replicas are in sync.
-            if !matches!(reachable[0].has_copies_in_sync(topic), Ok(true)) {
+            if !matches!(reachable[0].has_majority_in_sync(topic), Ok(true)) {
                 return false;
             }
             owners.push(found.addresses);

@@ -102,7 +102,7 @@ impl Ringmain {
             if let Some(owners) = Owners::find(&views.collect::<Vec<_>>())? {
                 return Ok(owners);
             }
-            check_patience(began, name, "not each partition has a leader")?;
+            check_ready_timeout(began, name, "not each partition has a leader")?;
             described = self.nodes.iter_mut().map(|node| node.describe(name)).collect::<Result<_, _>>()?;
         }
     }
@@ -115,8 +115,8 @@ impl Ringmain {
     /// Waits for enough in-sync replicas; a new leader rejects records until then.
     fn wait_for_in_sync_replicas(&mut self, name: &str) -> Result<(), TargetError> {
         let began = Stopwatch::start();
-        while !self.nodes[0].has_copies_in_sync(name)? {
-            check_patience(began, name, "too few replicas are in sync")?;
+        while !self.nodes[0].has_majority_in_sync(name)? {
+            check_ready_timeout(began, name, "too few replicas are in sync")?;
         }
         Ok(())
     }
@@ -136,7 +136,7 @@ fn is_refused_with<T>(answer: &Result<T, TargetError>, code: ErrorCode) -> bool 
 }
 
 /// Returns an error if the wait for a topic has timed out.
-fn check_patience(began: Stopwatch, topic: &str, missing: &str) -> Result<(), TargetError> {
+fn check_ready_timeout(began: Stopwatch, topic: &str, missing: &str) -> Result<(), TargetError> {
     if began.elapsed() < READY_MAX {
         return Ok(());
     }

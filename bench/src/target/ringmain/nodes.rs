@@ -66,7 +66,7 @@ impl Node {
     }
 
     /// Returns whether a majority of each partition's replicas is in sync.
-    pub(super) fn has_copies_in_sync(&mut self, topic: &str) -> Result<bool, TargetError> {
+    pub(super) fn has_majority_in_sync(&mut self, topic: &str) -> Result<bool, TargetError> {
         let request = DescribeTopicRequest { name: topic.to_owned() };
         let topic: TopicReplicas = self.session.request(Api::DescribeReplicas, &request)?;
         Ok(topic.partitions.iter().all(|partition| {

@@ -51,7 +51,7 @@ pub(crate) struct Consumer {
     /// Bytes fetched and not taken, by the shard they came from.
     fetched_bytes: BTreeMap<NodeShard, usize>,
     /// Shards whose next fetch waits until their buffered bytes fall below this limit.
-    awaiting_room: BTreeMap<NodeShard, usize>,
+    awaiting_capacity: BTreeMap<NodeShard, usize>,
     generation_next: u64,
     /// Rotates the order of partitions in requests, so that none starves at the end of full responses. It is kept per shard: with a single
     /// counter, shards that are fetched in turn could always start with the same partition.
@@ -116,7 +116,7 @@ impl Consumer {
             failures: BTreeMap::new(),
             skipped: BTreeMap::new(),
             fetched_bytes: BTreeMap::new(),
-            awaiting_room: BTreeMap::new(),
+            awaiting_capacity: BTreeMap::new(),
             generation_next: 0,
             rotations: BTreeMap::new(),
             jitter: Jitter::new(seed),
@@ -245,7 +245,7 @@ impl Consumer {
         let bytes_max = budget.max(FETCH_BYTES_MIN);
         let held = self.fetched_bytes.get(&shard).copied().unwrap_or(0);
         if held >= bytes_max as usize {
-            self.awaiting_room.insert(shard, bytes_max as usize);
+            self.awaiting_capacity.insert(shard, bytes_max as usize);
             return None;
         }
         let mut order = self.due.take(shard);
@@ -393,10 +393,10 @@ impl Consumer {
 
     /// Returns whether records taken since the last call freed space for a waiting fetch.
     pub(crate) fn take_room(&mut self) -> bool {
-        let waiting = self.awaiting_room.len();
+        let waiting = self.awaiting_capacity.len();
         let held = &self.fetched_bytes;
-        self.awaiting_room.retain(|shard, below| held.get(shard).is_some_and(|held| held >= below));
-        self.awaiting_room.len() < waiting
+        self.awaiting_capacity.retain(|shard, below| held.get(shard).is_some_and(|held| held >= below));
+        self.awaiting_capacity.len() < waiting
     }
 
     /// Returns the next retry time after `now`.

@@ -50,7 +50,7 @@ impl Assignor {
         match self {
             Self::Cooperative => assign_with_few_moves(&mut readers, partitions),
             Self::Range => assign_ranges(&mut readers, partitions),
-            Self::RoundRobin => assign_in_turns(&mut readers, partitions),
+            Self::RoundRobin => assign_round_robin(&mut readers, partitions),
         }
         withhold(&mut readers);
         let withholds = readers.iter().any(|reader| !reader.promised.is_empty());
@@ -191,7 +191,7 @@ fn assign_ranges(readers: &mut [Reader<'_>], partitions: &BTreeMap<String, u32>)
     }
 }
 
-fn assign_in_turns(readers: &mut [Reader<'_>], partitions: &BTreeMap<String, u32>) {
+fn assign_round_robin(readers: &mut [Reader<'_>], partitions: &BTreeMap<String, u32>) {
     let count = readers.len();
     let mut turn = 0;
     for (topic, &partitions) in partitions {

@@ -67,7 +67,7 @@ pub(crate) struct Producer {
     serial_next: u64,
     buffered_bytes: usize,
     /// Whether an append found the buffer full.
-    awaits_room: bool,
+    awaits_capacity: bool,
     buffers: Buffers,
     deliveries: VecDeque<Delivery>,
     /// Whether the producer has stopped accepting records.
@@ -119,7 +119,7 @@ impl Producer {
             jitter: Jitter::new(seed),
             serial_next: 0,
             buffered_bytes: 0,
-            awaits_room: false,
+            awaits_capacity: false,
             buffers: Buffers::default(),
             deliveries: VecDeque::new(),
             ended: false,
@@ -158,13 +158,13 @@ impl Producer {
     /// Returns whether, since the last call, space has become available after an append found none. Also true once the producer has ended,
     /// since there is then nothing to wait for.
     pub(crate) fn take_room(&mut self) -> bool {
-        (self.ended || !self.is_draining()) && core::mem::take(&mut self.awaits_room)
+        (self.ended || !self.is_draining()) && core::mem::take(&mut self.awaits_capacity)
     }
 
     /// A full buffer counts as full until a quarter of it is free. Otherwise waiters would be woken for every batch, and other callers
     /// would take the space first.
     const fn is_draining(&self) -> bool {
-        self.awaits_room && self.buffered_bytes > self.config.buffer_bytes_max / 4 * 3
+        self.awaits_capacity && self.buffered_bytes > self.config.buffer_bytes_max / 4 * 3
     }
 
     /// Returns the next batch serial. A flush waits for all incomplete batches below it.
@@ -183,7 +183,7 @@ impl Producer {
     }
 
     /// Returns the topics whose batches the broker can reject only by closing the connection (acks=0).
-    pub(crate) fn unanswered_topics(&self) -> impl Iterator<Item = TopicId> {
+    pub(crate) fn unacknowledged_topics(&self) -> impl Iterator<Item = TopicId> {
         let topics = self.queues.keys().map(|partition| partition.topic);
         topics.filter(|_| !self.expects_responses())
     }
@@ -213,7 +213,7 @@ impl Producer {
         let bytes = bytes + RECORD_OVERHEAD_BYTES;
         let is_full = self.is_draining() || self.buffered_bytes + bytes > self.config.buffer_bytes_max;
         if self.buffered_bytes > 0 && is_full {
-            self.awaits_room = true;
+            self.awaits_capacity = true;
             return Err(AppendError::Full);
         }
         let (mut partition, sticky) = self.choose(topic, record).map_err(AppendError::Refused)?;
@@ -427,7 +427,7 @@ impl Producer {
 
     /// Returns the linger time, which is zero while a caller waits for the buffer space that lingering batches hold.
     const fn linger(&self) -> Duration {
-        if self.awaits_room { Duration::ZERO } else { self.config.linger }
+        if self.awaits_capacity { Duration::ZERO } else { self.config.linger }
     }
 
     fn rules(&self) -> SendRules {
@@ -465,7 +465,7 @@ impl Producer {
                 && let Some(stuck) = self.sticky.get_mut(&partition.topic)
                 && *stuck == partition.index
             {
-                // Sending closed the batch, so keyless records move to the next partition. `stuck_to` wraps at the last partition.
+                // Sending closed the batch, so keyless records move to the next partition. `sticky_partition` wraps at the last partition.
                 *stuck = PartitionIndex(stuck.get() + 1);
             }
             match sent {
@@ -507,11 +507,11 @@ impl Producer {
         if let Some(key) = record.key {
             return Ok((PartitionId::new(topic.id, partition_for_key(key, partitions)), false));
         }
-        Ok((PartitionId::new(topic.id, self.stuck_to(topic.id, partitions)), true))
+        Ok((PartitionId::new(topic.id, self.sticky_partition(topic.id, partitions)), true))
     }
 
     /// Returns the partition that gets a topic's keyless records until its batch closes. The first is chosen by the seed.
-    fn stuck_to(&mut self, topic: TopicId, partitions: u32) -> PartitionIndex {
+    fn sticky_partition(&mut self, topic: TopicId, partitions: u32) -> PartitionIndex {
         let jitter = &mut self.jitter;
         let stuck = self
             .sticky
@@ -522,7 +522,7 @@ impl Producer {
     }
 
     fn move_sticky(&mut self, topic: TopicId, partitions: u32) -> PartitionIndex {
-        let next = PartitionIndex((self.stuck_to(topic, partitions).get() + 1) % partitions);
+        let next = PartitionIndex((self.sticky_partition(topic, partitions).get() + 1) % partitions);
         self.sticky.insert(topic, next);
         next
     }

@@ -48,7 +48,7 @@ pub(crate) struct Gathered {
 pub(crate) struct Placed {
     pub(crate) partition: PartitionId,
     /// Whether a task must be started to send this partition's batches.
-    pub(crate) needs_carrier: bool,
+    pub(crate) needs_sender: bool,
     /// Whether the batch before the record's own is full.
     pub(crate) closes_batch: bool,
 }
@@ -78,7 +78,7 @@ impl Outbox {
     }
 
     /// Returns whether [`Outbox::append`] has space for the record. An empty outbox accepts any record.
-    pub(crate) fn has_room_for(&self, record: &ProduceRecord<'_>) -> bool {
+    pub(crate) fn has_capacity_for(&self, record: &ProduceRecord<'_>) -> bool {
         let bytes = record_bytes(record) + RECORD_OVERHEAD_BYTES;
         self.is_settled() || self.buffered_bytes + bytes <= self.config.buffer_bytes_max
     }
@@ -106,7 +106,7 @@ impl Outbox {
                 message,
             }));
         }
-        if !self.has_room_for(record) {
+        if !self.has_capacity_for(record) {
             return Err(AppendError::Full);
         }
         let bytes = bytes + RECORD_OVERHEAD_BYTES;
@@ -129,11 +129,7 @@ impl Outbox {
         queue.sequence_next = queue.sequence_next.checked_add(1).unwrap_or(0);
         self.buffered_bytes += bytes;
         self.is_hurried = false;
-        Ok(Placed {
-            partition,
-            needs_carrier: !core::mem::replace(&mut queue.is_carried, true),
-            closes_batch,
-        })
+        Ok(Placed { partition, needs_sender: !core::mem::replace(&mut queue.is_carried, true), closes_batch })
     }
 
     /// Sends all batches without lingering.

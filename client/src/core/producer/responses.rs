@@ -9,7 +9,7 @@ use ringmain_wire::native::messages::{ProduceResponse, ProducedPart};
 use super::queue::Fate;
 use super::{Acks, Producer, SentBatch, Stored};
 use crate::error::ClientError;
-use crate::progress::leaves_nothing;
+use crate::progress::implies_no_effect;
 
 impl Producer {
     /// Handles a produce response. Returns the partitions whose owner must be looked up again.
@@ -82,7 +82,7 @@ impl Producer {
     fn handle_error(&mut self, now: Duration, sent: SentBatch, error: ClientError) -> Option<PartitionId> {
         let queue = self.queues.get_mut(&sent.partition)?;
         let code = error.code();
-        if leaves_nothing(code) {
+        if implies_no_effect(code) {
             queue.note_refused(sent.serial);
         }
         let gap = matches!(code, ErrorCode::OutOfOrderSequence | ErrorCode::UnknownProducer)

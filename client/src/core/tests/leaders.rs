@@ -283,7 +283,7 @@ fn an_address_that_answers_keeps_its_turn_whatever_is_learnt_there() {
 fn nodes_that_were_lost_are_tried_behind_the_others_the_first_of_them_first() {
     let endpoint = |host: &str| Endpoint { host: host.to_owned(), port: 7100 };
     let mut cluster = Cluster::new(vec![endpoint("given")]);
-    let mut told_at = |host: &str, node, others| {
+    let mut advertised_endpoint = |host: &str, node, others| {
         let hello = HelloResponse { node: NodeId(node), ..HelloResponse::default() };
         cluster.handle_greeting(&endpoint(host), &hello);
         cluster.handle_metadata(told(others));
@@ -294,9 +294,9 @@ fn nodes_that_were_lost_are_tried_behind_the_others_the_first_of_them_first() {
         cluster.addresses.handle_failed();
         cluster.addresses.current().host.clone()
     };
-    assert_eq!(told_at("given", 1, [2, 3]), "2");
-    assert_eq!(told_at("2", 2, [1, 3]), "3", "the first node is where it was lost");
-    assert_eq!(told_at("3", 3, [1, 2]), "given");
+    assert_eq!(advertised_endpoint("given", 1, [2, 3]), "2");
+    assert_eq!(advertised_endpoint("2", 2, [1, 3]), "3", "the first node is where it was lost");
+    assert_eq!(advertised_endpoint("3", 3, [1, 2]), "given");
 }
 
 #[test]

@@ -99,7 +99,7 @@ impl GroupConsumer {
         min: usize,
         max: usize,
     ) -> Result<(), ClientError> {
-        if let Some(error) = self.untold.take() {
+        if let Some(error) = self.from_failover_error.take() {
             return Err(error);
         }
         let committer = self.committer();
@@ -117,7 +117,7 @@ impl GroupConsumer {
                 if jobs.is_empty() {
                     return Some(Err(error));
                 }
-                self.untold = Some(error);
+                self.from_failover_error = Some(error);
                 return Some(Ok(()));
             }
             if jobs.len() >= min {
@@ -141,7 +141,7 @@ impl GroupConsumer {
     ) -> Result<(), ClientError> {
         let (key, shared) = (committer.key, committer.client.shared());
         let (core, attendance) = attendance_of(state, key)?;
-        if !attendance.member.holds_what_is_left() {
+        if !attendance.member.may_deliver_remainder() {
             // The partition's new owner reads these records again.
             self.rest.clear();
         }

@@ -19,7 +19,7 @@ use crate::core::{ConsumerKey, Topic};
 use crate::error::ClientError;
 
 /// The context of the task that drives one member.
-pub(super) struct Attending {
+pub(super) struct MemberDriver {
     pub(super) client: Client,
     pub(super) consumer: Consumer,
     pub(super) config: GroupConfig,
@@ -49,9 +49,9 @@ impl Drop for Ending {
     }
 }
 
-impl Attending {
+impl MemberDriver {
     /// Drives the member until it has ended.
-    pub(super) async fn attend_on(self) {
+    pub(super) async fn drive_member(self) {
         // A panicking listener also ends the member, so that callers waiting for records do not hang.
         let _ending = Ending(self.client.clone(), self.consumer.key());
         loop {
@@ -65,13 +65,13 @@ impl Attending {
                         self.client.request_as_member(self.consumer.key(), Api::JoinGroup, request, timeout);
                     tokio::select! {
                         joined = pending => self.tell(|member, now| member.handle_joined(now, joined)),
-                        () = self.attend_aside() => None,
+                        () = self.run_side_tasks() => None,
                     };
                 }
                 Task::Count(topics) => {
                     let mut counted = self.count(topics).await;
                     if let Ok(topics) = &counted
-                        && self.tell(|member, _| member.leads_as_before()) == Some(true)
+                        && self.tell(|member, _| member.is_returning_leader()) == Some(true)
                     {
                         // The topics may have gained partitions while the member was away.
                         match self.shared_out(topics.clone()).await {
@@ -92,7 +92,7 @@ impl Attending {
                         self.client.request_as_member(self.consumer.key(), Api::SyncGroup, request, timeout);
                     tokio::select! {
                         synced = synced => self.take_share(synced),
-                        () = self.attend_aside() => None,
+                        () = self.run_side_tasks() => None,
                     };
                 }
                 Task::Begin(partitions) => {
@@ -125,7 +125,7 @@ impl Attending {
                 }
                 Task::Commit(request) => {
                     let outcome = self.commit(Some(self.consumer.key()), &request).await;
-                    self.tell_committed(waiters, |member, now| {
+                    self.report_commit(waiters, |member, now| {
                         member.handle_committed(now, &request, outcome)
                     });
                 }
@@ -138,7 +138,7 @@ impl Attending {
                         attendance.has_lost |= attendance.member.handle_released(&commits);
                         if is_lost {
                             let lost = attendance.member.lost();
-                            tell_committers(core::mem::take(&mut attendance.commits), &Err(lost));
+                            notify_committers(core::mem::take(&mut attendance.commits), &Err(lost));
                         }
                         attendance.settle_commits();
                     });
@@ -160,7 +160,7 @@ impl Attending {
     }
 
     /// Runs the member's side tasks on the control connection while other members are slow to join. Returns when it stops waiting for them.
-    async fn attend_aside(&self) {
+    async fn run_side_tasks(&self) {
         while let Some((aside, waiters)) = self.poll(Member::poll_aside) {
             match aside {
                 Aside::Stop => return,
@@ -173,7 +173,7 @@ impl Attending {
                 }
                 Aside::Commit(request) => {
                     let outcome = self.commit(None, &request).await;
-                    self.tell_committed(waiters, |member, now| {
+                    self.report_commit(waiters, |member, now| {
                         member.handle_committed_aside(now, &request, outcome)
                     });
                 }
@@ -231,7 +231,7 @@ impl Attending {
     }
 
     /// Reports the result of a commit to the first `waiters` callers, unless the commit is retried.
-    fn tell_committed(
+    fn report_commit(
         &self,
         waiters: usize,
         handle: impl FnOnce(&mut Member, Duration) -> Option<Result<(), ClientError>>,
@@ -242,7 +242,7 @@ impl Attending {
             let is_last = result.is_err() && !attendance.member.can_commit();
             let waiters =
                 if is_last { attendance.commits.len() } else { waiters.min(attendance.commits.len()) };
-            tell_committers(attendance.commits.drain(..waiters).collect(), &result);
+            notify_committers(attendance.commits.drain(..waiters).collect(), &result);
         });
     }
 
@@ -305,12 +305,12 @@ impl Attendance {
     /// Completes the waiting commit calls if there is nothing left to commit.
     fn settle_commits(&mut self) {
         if !self.member.can_commit() {
-            tell_committers(core::mem::take(&mut self.commits), &Ok(()));
+            notify_committers(core::mem::take(&mut self.commits), &Ok(()));
         }
     }
 }
 
-fn tell_committers(committers: Vec<Waiter>, result: &Result<(), ClientError>) {
+fn notify_committers(committers: Vec<Waiter>, result: &Result<(), ClientError>) {
     for committer in committers {
         // A dropped receiver means that the caller no longer needs the outcome.
         drop(committer.send(result.clone()));

@@ -20,7 +20,7 @@ use ringmain_wire::native::groups::CommitOffsetsRequest;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::AbortHandle;
 
-use self::member_driver::Attending;
+use self::member_driver::MemberDriver;
 use super::{Client, Consumer, Phase, Shared, Start, State};
 use crate::core::group::{Member, Partition};
 use crate::core::{ClientCore, ConsumerKey, Fetched, Position, Record};
@@ -48,7 +48,7 @@ pub struct GroupConsumer {
     rest: VecDeque<Record>,
     high_watermark: Offset,
     /// A partition error that occurred after the records of a chunk and has yet to be reported.
-    untold: Option<ClientError>,
+    from_failover_error: Option<ClientError>,
     /// Aborts the task that drives the member.
     attending: AbortHandle,
 }
@@ -110,14 +110,15 @@ impl Client {
             state.members.insert(consumer.key(), attendance);
         });
         let (client, reader) = (self.clone(), consumer.clone());
-        let attending =
-            tokio::spawn(Attending { client, consumer: reader, config, group, known, bell }.attend_on());
+        let attending = tokio::spawn(
+            MemberDriver { client, consumer: reader, config, group, known, bell }.drive_member(),
+        );
         Ok(GroupConsumer {
             client: self.clone(),
             consumer,
             rest: VecDeque::new(),
             high_watermark: Offset::ZERO,
-            untold: None,
+            from_failover_error: None,
             attending: attending.abort_handle(),
         })
     }
@@ -281,7 +282,7 @@ impl GroupConsumer {
             member.set_paused((Arc::from(topic), index), is_paused);
             let partition = core.partition(topic, index).filter(|&it| core.position(key, it).is_some())?;
             core.set_paused(key, partition, is_paused);
-            let left = left.filter(|_| member.holds_what_is_left())?;
+            let left = left.filter(|_| member.may_deliver_remainder())?;
             let known = core.topic(topic).ok()??;
             core.assign(key, &known, index, left).ok()
         });
@@ -296,7 +297,7 @@ impl GroupConsumer {
         if attendance.member.come_back() {
             attendance.bell.notify_one();
         }
-        if !attendance.member.holds_what_is_left() {
+        if !attendance.member.may_deliver_remainder() {
             // The partition's new owner reads these records again.
             self.rest.clear();
         } else if !self.rest.is_empty() {
@@ -384,7 +385,7 @@ impl Attendance {
             match error.code() {
                 ErrorCode::OffsetOutOfRange => {
                     // The records were deleted or lost, so the position is looked up again.
-                    member.go_astray(partition);
+                    member.mark_out_of_range(partition);
                     continue;
                 }
                 ErrorCode::UnknownTopicOrPartition => member.miss_topic(shared.now(), &partition),

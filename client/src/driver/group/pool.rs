@@ -17,7 +17,7 @@ use crate::core::group::{LeaveError, Line, Lines, Member, Standing};
 use crate::error::ClientError;
 
 /// The default number of queued records per task.
-const AHEAD_A_TASK: usize = 6;
+const QUEUED_PER_TASK: usize = 6;
 
 /// Processes a member's records with several tokio tasks.
 ///
@@ -62,7 +62,7 @@ pub enum PoolError<E> {
 }
 
 /// The running tasks and the queued jobs.
-struct Crew<E> {
+struct PoolState<E> {
     lines: Lines<Job>,
     tasks: JoinSet<Result<(), E>>,
     running: HashMap<Id, (Line, Job)>,
@@ -73,7 +73,7 @@ struct Crew<E> {
 impl WorkerPool {
     /// Creates a pool that processes up to `tasks` records concurrently.
     pub const fn new(tasks: usize) -> Self {
-        Self { tasks, ahead: tasks.saturating_mul(AHEAD_A_TASK), stop_within: Duration::from_secs(4) }
+        Self { tasks, ahead: tasks.saturating_mul(QUEUED_PER_TASK), stop_within: Duration::from_secs(4) }
     }
 
     /// Sets how many records may wait for a task or for an earlier record with the same key [default: 6 for each task]. At that limit no
@@ -109,7 +109,7 @@ impl WorkerPool {
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: Send + 'static,
     {
-        let mut pool = Crew {
+        let mut pool = PoolState {
             lines: Lines::new(),
             tasks: JoinSet::new(),
             running: HashMap::new(),
@@ -145,7 +145,7 @@ impl WorkerPool {
     async fn wind_up<F, E>(
         self,
         member: GroupConsumer,
-        mut pool: Crew<E>,
+        mut pool: PoolState<E>,
         mut work: impl FnMut(Record) -> F,
     ) -> Result<(), PoolError<E>>
     where
@@ -163,7 +163,7 @@ impl WorkerPool {
         };
         // Records still running at the timeout stay uncommitted.
         drop(tokio::time::timeout(Member::time_for_loans(self.stop_within), drained).await);
-        let Crew { lines, tasks, running, failure, panic } = pool;
+        let PoolState { lines, tasks, running, failure, panic } = pool;
         drop((tasks, lines));
         let left = self.stop_within.saturating_sub(member.client.shared().now() - stopped_at);
         let left = member.depart(left, Duration::ZERO).await;
@@ -180,7 +180,7 @@ impl WorkerPool {
     }
 }
 
-impl<E: Send + 'static> Crew<E> {
+impl<E: Send + 'static> PoolState<E> {
     /// Starts records until `tasks` tasks are running.
     fn begin<F>(&mut self, tasks: usize, work: &mut impl FnMut(Record) -> F, standing: fn(&Job) -> Standing)
     where

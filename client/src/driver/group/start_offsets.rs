@@ -12,7 +12,7 @@ use ringmain_wire::native::groups::{
 };
 use ringmain_wire::native::messages::TopicMetadata;
 
-use super::member_driver::Attending;
+use super::member_driver::MemberDriver;
 use super::{Attendance, State};
 use crate::core::group::{Begun, Partition};
 use crate::core::{ClientCore, ConsumerKey, PartitionEnds};
@@ -31,7 +31,7 @@ pub(super) struct Found {
 /// either it has not learned of them yet, or they no longer exist, which the leader will notice. Leaderless partitions are also omitted,
 /// unless the member `waits` for them.
 pub(super) async fn find(
-    attending: &Attending,
+    attending: &MemberDriver,
     partitions: Vec<(Partition, Option<Offset>)>,
     waits: bool,
 ) -> Result<Found, ClientError> {
@@ -96,7 +96,7 @@ fn passing(error: ClientError) -> ClientError {
 }
 
 async fn find_all(
-    attending: &Attending,
+    attending: &MemberDriver,
     partitions: Vec<(Partition, Option<Offset>)>,
     waits: bool,
 ) -> Result<Found, ClientError> {
@@ -162,7 +162,7 @@ pub(super) async fn renew(client: &Client, topic: &TopicMetadata) -> Result<(), 
 
 /// Returns the group's committed offsets for the partitions.
 async fn committed(
-    attending: &Attending,
+    attending: &MemberDriver,
     partitions: &[(Partition, Option<Offset>)],
 ) -> Result<BTreeMap<Partition, Offset>, ClientError> {
     let requested = partitions
@@ -194,7 +194,7 @@ fn within(offset: Offset, ends: PartitionEnds, (topic, partition): &Partition) -
 
 /// Returns the start offset for a group that has committed nothing.
 async fn first(
-    attending: &Attending,
+    attending: &MemberDriver,
     topic: &TopicMetadata,
     partition: &Partition,
     ends: PartitionEnds,

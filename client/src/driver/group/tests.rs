@@ -46,7 +46,7 @@ async fn member(client: &Client) -> GroupConsumer {
         consumer,
         rest: VecDeque::new(),
         high_watermark: Offset::ZERO,
-        untold: None,
+        from_failover_error: None,
         attending,
     }
 }
@@ -70,8 +70,8 @@ async fn records_that_come_after_others_were_lost_can_be_committed() {
 }
 
 /// Who attends to a member.
-fn attending(client: &Client, member: &GroupConsumer) -> Attending {
-    Attending {
+fn attending(client: &Client, member: &GroupConsumer) -> MemberDriver {
+    MemberDriver {
         client: client.clone(),
         consumer: member.consumer.clone(),
         config: GroupConfig::default(),

@@ -43,7 +43,7 @@ impl Client {
     /// # Errors
     /// As above; [`InvalidState`](crate::TransactionErrorCode::InvalidState) if no transaction is open or it has ended in the meantime.
     pub async fn abort_transaction(&self, id: &str) -> Result<(), ClientError> {
-        let mut attempts = self.attempts_to_ask();
+        let mut attempts = self.admin_attempts();
         let Some(target) = AbortTarget::of(&self.describe_transaction(id).await?) else {
             return check(id, TransactionErrorCode::InvalidState.number(), None);
         };
@@ -76,7 +76,7 @@ impl Client {
         request: ListTransactionsRequest,
     ) -> Result<Vec<TransactionDescription>, ClientError> {
         let id = request.id.as_deref().unwrap_or_default();
-        let mut attempts = self.attempts_to_ask();
+        let mut attempts = self.admin_attempts();
         loop {
             let question = Box::new(Asked { api: Api::ListTransactions, body: request.clone() });
             let response = self.wait_for_response(None, question, self.shared().request_timeout).await;
@@ -91,7 +91,7 @@ impl Client {
         }
     }
 
-    fn attempts_to_ask(&self) -> Attempts<'_> {
+    fn admin_attempts(&self) -> Attempts<'_> {
         Attempts::within(self, self.group_patience.min(self.shared().request_timeout))
     }
 }

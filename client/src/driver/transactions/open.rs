@@ -30,7 +30,7 @@ pub struct Transaction<'a> {
     producer: &'a mut TransactionalProducer,
     outbox: watch::Sender<Outbox>,
     /// One sending task for each partition that has batches.
-    carriers: JoinSet<()>,
+    senders: JoinSet<()>,
     topics: BTreeMap<Arc<str>, Arc<Topic>>,
     /// Whether the broker may know of this transaction.
     has_begun: bool,
@@ -40,7 +40,7 @@ impl<'a> Transaction<'a> {
     pub(super) fn new(producer: &'a mut TransactionalProducer) -> Self {
         let seed = producer.line.client.shared().lock().core.draw_seed();
         let outbox = watch::Sender::new(Outbox::new(producer.config.clone(), producer.holder, seed));
-        Self { producer, outbox, carriers: JoinSet::new(), topics: BTreeMap::new(), has_begun: false }
+        Self { producer, outbox, senders: JoinSet::new(), topics: BTreeMap::new(), has_begun: false }
     }
 
     /// Appends a record to the buffer, waiting while it is full. Records of one partition are stored in the order in which they were
@@ -128,13 +128,13 @@ impl<'a> Transaction<'a> {
     /// Nothing is committed even if this fails. [`Fenced`](crate::TransactionErrorCode::Fenced) means that another producer has the ID or
     /// an operator aborted the transaction, and that this producer is no longer usable.
     pub async fn abort(mut self) -> Result<(), ClientError> {
-        self.carriers.abort_all();
+        self.senders.abort_all();
         self.producer.abort().await
     }
 
     async fn flush_and_commit(&mut self) -> Result<(), ClientError> {
         if let Err(failure) = self.flush().await {
-            self.carriers.abort_all();
+            self.senders.abort_all();
             // The first failure is the one to report.
             drop(self.producer.abort().await);
             return Err(failure);
@@ -165,14 +165,14 @@ impl<'a> Transaction<'a> {
                 Err(AppendError::Full | AppendError::AwaitingMetadata) => {}
             }
             self.outbox.send_modify(Outbox::hurry);
-            until(&self.outbox, |outbox| outbox.has_room_for(record)).await;
+            until(&self.outbox, |outbox| outbox.has_capacity_for(record)).await;
         };
         self.has_begun = true;
-        if placed.needs_carrier {
-            while self.carriers.try_join_next().is_some() {}
+        if placed.needs_sender {
+            while self.senders.try_join_next().is_some() {}
             let TransactionalProducer { line, config, runtime, .. } = &*self.producer;
             let carrier = Carrier { line: line.clone(), outbox: self.outbox.clone(), topic };
-            self.carriers.spawn_on(carrier.carry(placed.partition, config.linger.max(LINGER_MIN)), runtime);
+            self.senders.spawn_on(carrier.carry(placed.partition, config.linger.max(LINGER_MIN)), runtime);
         }
         Ok(())
     }

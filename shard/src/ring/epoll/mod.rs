@@ -53,7 +53,7 @@ pub(super) struct Epoll {
     ready: VecDeque<OperationId>,
     completed: VecDeque<Completion>,
     /// Whether the last search for a completion tried `ready` first.
-    looked_first: bool,
+    tried_ready_first: bool,
     /// The receive buffer that the host borrows.
     lent: Box<[u8]>,
     events: Vec<Event>,
@@ -92,7 +92,7 @@ impl Epoll {
             pacing: Pacing::unused(),
             ready: VecDeque::new(),
             completed: VecDeque::new(),
-            looked_first: true,
+            tried_ready_first: true,
             lent: vec![0; bytes as usize].into(),
             events: Vec::with_capacity(EVENTS_MAX),
             has_sends: false,
@@ -140,7 +140,7 @@ impl Epoll {
         if let Operation::Connect { socket, .. } = operation {
             self.watched.disown(socket.as_raw_fd());
         }
-        let buffer = matches!(operation, Operation::ReceiveLent { .. }).then_some(0);
+        let buffer = matches!(operation, Operation::ReceiveProvided { .. }).then_some(0);
         Completion { token: Token::Operation(id), result, buffer, emptied }
     }
 
@@ -240,7 +240,7 @@ impl Engine for Epoll {
                 None
             }
             Operation::Connect { .. } => {
-                sockets::never_block(descriptor);
+                sockets::make_nonblocking(descriptor);
                 self.attempt(id)
             }
             _ if self.watched.is_readable(descriptor, owner) => {
@@ -248,7 +248,7 @@ impl Engine for Epoll {
                 None
             }
             Operation::Accept { .. } => {
-                sockets::never_block(descriptor);
+                sockets::make_nonblocking(descriptor);
                 self.wait(id)
             }
             _ => self.wait(id),
@@ -287,8 +287,8 @@ impl Engine for Epoll {
     fn completion(&mut self) -> Option<Completion> {
         self.collect();
         // Alternate between `ready` and `completed` so that neither starves.
-        self.looked_first = !self.looked_first;
-        let mut completion = if self.looked_first { None } else { self.completed.pop_front() };
+        self.tried_ready_first = !self.tried_ready_first;
+        let mut completion = if self.tried_ready_first { None } else { self.completed.pop_front() };
         while completion.is_none() {
             let Some(id) = self.ready.pop_front() else { break };
             completion = self.attempt(id);

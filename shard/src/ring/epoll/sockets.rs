@@ -37,7 +37,7 @@ pub(super) fn place(operation: &Operation) -> (RawFd, Owner, Side) {
         Operation::Accept { socket, .. } => (*socket, Owner::Shard, Side::In),
         Operation::Hear { doorbell, .. } => (*doorbell, Owner::Shard, Side::In),
         Operation::Connect { socket, .. } => (socket.as_raw_fd(), Owner::Dial, Side::Out),
-        Operation::ReceiveLent { connection, socket, .. }
+        Operation::ReceiveProvided { connection, socket, .. }
         | Operation::ReceiveInto { connection, socket, .. } => {
             (*socket, Owner::Connection(*connection), Side::In)
         }
@@ -47,7 +47,7 @@ pub(super) fn place(operation: &Operation) -> (RawFd, Owner, Side) {
 }
 
 /// Makes `socket` non-blocking, for accept and connect, which have no per-call flag for it.
-pub(super) fn never_block(socket: RawFd) {
+pub(super) fn make_nonblocking(socket: RawFd) {
     ioctl_fionbio(borrow(socket), true).expect("every socket can be asked not to block");
 }
 
@@ -67,7 +67,7 @@ fn attempt_once(operation: &mut Operation, lent: &mut [u8]) -> Attempt {
             ended(accept_with(borrow(*socket), SocketFlags::CLOEXEC).map(number), false)
         }
         Operation::Connect { socket, address, .. } => connect(socket, address),
-        Operation::ReceiveLent { socket, .. } => {
+        Operation::ReceiveProvided { socket, .. } => {
             let length = lent.len();
             received(recv(borrow(*socket), lent, RecvFlags::DONTWAIT).map(|(_, count)| count), length)
         }

@@ -30,7 +30,7 @@ pub(super) fn entry(operation: &mut Operation) -> squeue::Entry {
                 .build()
         }
         // A length of 0 means the whole of the buffer that is picked.
-        Operation::ReceiveLent { socket, poll_first, .. } => {
+        Operation::ReceiveProvided { socket, poll_first, .. } => {
             opcode::Recv::new(types::Fd(*socket), core::ptr::null_mut(), 0)
                 .buf_group(BUFFER_GROUP)
                 .ioprio(if *poll_first { POLL_FIRST } else { 0 })

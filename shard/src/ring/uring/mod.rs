@@ -16,7 +16,7 @@ use ringmain_wire::ids::ShardId;
 
 use self::buffers::ReceiveBuffers;
 use self::entries::entry;
-pub(crate) use self::setup::check_beside;
+pub(crate) use self::setup::check_background_executor;
 pub use self::setup::check_io_uring;
 use super::RingCounters;
 use super::engine::{Completion, Engine};
@@ -125,7 +125,7 @@ impl Engine for Uring {
         let id = self.slots.reserve(());
         let operation = self.slots.put(id, operation);
         let entry = entry(operation).user_data(Token::Operation(id).encode());
-        if let Operation::ReceiveLent { .. } = operation {
+        if let Operation::ReceiveProvided { .. } = operation {
             self.receives.push(entry);
         } else if let Some(entry) = self.pacing.admit(id, operation.piece_bytes(), entry) {
             self.push(entry);

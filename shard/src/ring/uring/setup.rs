@@ -42,7 +42,7 @@ const NEEDED: &[Needed] = &[
 ];
 
 /// The operations that the background executor requires, whether we use them or not (`GLOMMIO_URING_OPS`).
-const NEEDED_BESIDE: &[Needed] = &[
+const NEEDED_BY_BACKGROUND: &[Needed] = &[
     (opcode::Nop::CODE, "IORING_OP_NOP", "5.1"),
     (opcode::Readv::CODE, "IORING_OP_READV", "5.1"),
     (opcode::Writev::CODE, "IORING_OP_WRITEV", "5.1"),
@@ -98,9 +98,9 @@ pub fn check_io_uring(shards: u16) -> Result<(), RingError> {
 
 /// Checks that the background executor's requirements are met. This must come first: the executor exits the process if an operation is
 /// missing, and if it cannot create a ring it panics, then and on every later attempt.
-pub(crate) fn check_beside() -> Result<(), RingError> {
+pub(crate) fn check_background_executor() -> Result<(), RingError> {
     let ring = IoUring::new(2).map_err(|error| setup_error(&error, &Guards::look()))?;
-    check_operations(&ring, NEEDED_BESIDE)
+    check_operations(&ring, NEEDED_BY_BACKGROUND)
 }
 
 /// System restrictions that may forbid io_uring on a kernel that has it.
@@ -210,7 +210,7 @@ mod tests {
         let ring = create().expect("the tests of this package need io_uring");
         assert!(ring.params().is_setup_single_issuer());
         assert_eq!(ring.params().cq_entries(), COMPLETION_ENTRIES);
-        assert_eq!(check_beside(), Ok(()));
+        assert_eq!(check_background_executor(), Ok(()));
     }
 
     #[test]

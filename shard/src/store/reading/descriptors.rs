@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ringmain_wal::segment::shared::Part;
 
-use super::operations::PieceId;
+use super::operations::ReadChunkId;
 use super::recency::Recency;
 use super::request::SegmentId;
 use super::token::{ReadToken, token};
@@ -49,12 +49,12 @@ struct Descriptor {
 enum State {
     Opening {
         /// Chunks waiting to be read from the file.
-        waiting: Vec<PieceId>,
+        waiting: Vec<ReadChunkId>,
     },
     /// No descriptor was available. The file is opened after another one has been closed.
     Starved {
         /// Chunks waiting to be read from the file.
-        waiting: Vec<PieceId>,
+        waiting: Vec<ReadChunkId>,
     },
     Open {
         /// Number of chunks being read from the file.
@@ -75,7 +75,7 @@ pub(super) enum Acquired {
 /// The chunks that waited for a file, and the outcome of opening it.
 #[derive(Debug)]
 pub(super) struct Opened {
-    pub(super) waiting: Vec<PieceId>,
+    pub(super) waiting: Vec<ReadChunkId>,
     /// Whether the chunks can be read now. If not, the open failed or the segment was forgotten.
     pub(super) is_usable: bool,
 }
@@ -92,7 +92,7 @@ impl Descriptors {
     pub(super) fn acquire<M>(
         &mut self,
         segment: SegmentId,
-        piece: PieceId,
+        piece: ReadChunkId,
         effects: &mut Effects<M>,
     ) -> Acquired {
         if let Some(&number) = self.current.get(&segment) {
@@ -142,7 +142,7 @@ impl Descriptors {
         if *reads == 0 && file.is_forgotten {
             self.close(number, effects);
         }
-        self.feed_starved(effects);
+        self.free_descriptor_for_starved(effects);
     }
 
     /// Handles an open that found no free descriptor: closes an idle file and retries after the next close. Returns false if no other file
@@ -155,12 +155,12 @@ impl Descriptors {
         let file = self.file(number);
         let State::Opening { waiting } = &mut file.state else { unreachable!("a file is opened once") };
         file.state = State::Starved { waiting: core::mem::take(waiting) };
-        self.feed_starved(effects);
+        self.free_descriptor_for_starved(effects);
         true
     }
 
     /// Closes the least recently used idle file, if any, to free its descriptor.
-    pub(super) fn spare_one<M>(&mut self, effects: &mut Effects<M>) {
+    pub(super) fn close_oldest_idle<M>(&mut self, effects: &mut Effects<M>) {
         if let Some(idle) = self.oldest_idle() {
             self.close(idle, effects);
         }
@@ -227,10 +227,10 @@ impl Descriptors {
     }
 
     /// Closes an idle file if another one waits for a descriptor and no close is in flight.
-    fn feed_starved<M>(&mut self, effects: &mut Effects<M>) {
+    fn free_descriptor_for_starved<M>(&mut self, effects: &mut Effects<M>) {
         let is_closing = |file: &Descriptor| matches!(file.state, State::Closing);
         if self.starved().is_some() && !self.files.values().any(is_closing) {
-            self.spare_one(effects);
+            self.close_oldest_idle(effects);
         }
     }
 
@@ -242,7 +242,7 @@ impl Descriptors {
             file.state = State::Opening { waiting: core::mem::take(waiting) };
         }
         open(number, self.files[&number].segment, effects);
-        self.feed_starved(effects);
+        self.free_descriptor_for_starved(effects);
     }
 
     fn close<M>(&mut self, number: FileNumber, effects: &mut Effects<M>) {

@@ -55,7 +55,7 @@ pub(super) struct Loaded {
     /// Whether the index has the record timestamps.
     pub(super) has_times: bool,
     /// Whether the file was actually checked. False if no descriptor was available.
-    pub(super) was_found_out: bool,
+    pub(super) was_checked: bool,
     /// The reads that waited for the index.
     pub(super) waiting: Vec<(JobId, ReadRequest)>,
 }
@@ -88,7 +88,7 @@ impl IndexFiles {
     ) -> Option<Loaded> {
         let load = self.under_way.get_mut(&number).expect("a step belongs to a load");
         let file = file_id(number);
-        let was_found_out = !matches!(result, Err(FileError::Exhausted));
+        let was_checked = !matches!(result, Err(FileError::Exhausted));
         match (load.step, result) {
             (Step::Opening, Ok(_)) => {
                 load.step = Step::Reading;
@@ -114,7 +114,7 @@ impl IndexFiles {
         let (extent, waiting) = self.waiting.remove(&segment)?;
         let (index, has_times) = (decode(&read, &extent), Index::has_times_of_records(&read));
         let index = index.map(|index| if has_times { index } else { index.without_times() });
-        Some(Loaded { segment, index, has_times, was_found_out, waiting })
+        Some(Loaded { segment, index, has_times, was_checked, waiting })
     }
 
     /// Removes and returns the reads that wait for these segments, whose index files may now describe other data.

@@ -27,7 +27,7 @@ pub(super) struct Known {
     /// The index from a flush job or the index file. It covers the whole segment, or the part from where the job began.
     learned: Index,
     /// Whether loading the index file has been attempted.
-    was_looked_for: bool,
+    was_load_attempted: bool,
     /// The index that scans built from the segment's start, for the part that `learned` does not cover.
     scanned: IndexBuilder,
     /// Bytes of the segment that `scanned` covers.
@@ -48,10 +48,10 @@ impl Indexes {
     }
 
     /// Records the result of loading the segment's index file. `found` is `None` if there is no reliable one.
-    pub(super) fn handle_looked_for(&mut self, segment: SegmentId, found: Option<Index>) {
+    pub(super) fn handle_load_attempted(&mut self, segment: SegmentId, found: Option<Index>) {
         let known = self.take(segment);
         let learned = found.unwrap_or_else(|| known.learned.clone());
-        self.put(segment, Known { learned, was_looked_for: true, ..known });
+        self.put(segment, Known { learned, was_load_attempted: true, ..known });
     }
 
     /// Handles a newly written index file. Drops the scan results, so that the next read loads the more complete file.
@@ -98,13 +98,13 @@ impl Indexes {
 
 impl Known {
     /// Returns whether the index file is worth loading, because nothing is cached yet.
-    pub(super) fn is_worth_looking_for(&self) -> bool {
-        !self.was_looked_for && self.learned.entries().is_empty() && self.scanned_bytes == 0
+    pub(super) fn is_worth_loading(&self) -> bool {
+        !self.was_load_attempted && self.learned.entries().is_empty() && self.scanned_bytes == 0
     }
 
     /// Returns whether the index file, not yet loaded, may lead past damage that a scan has found.
     pub(super) fn may_lead_past_damage(&self) -> bool {
-        !self.was_looked_for
+        !self.was_load_attempted
     }
 
     /// Returns the last known batch that begins at or before `offset`, from which to scan. `None` means the segment's start.

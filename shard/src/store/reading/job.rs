@@ -14,7 +14,7 @@ use crate::compaction::DECOMPRESSED_BYTES_MAX;
 /// Extra bytes read to get from the last indexed batch to the wanted one.
 const SEARCH_BYTES: usize = 128 << 10;
 /// Maximum number of chunks that a read gets in a row. Without an index, a scan of a segment takes a thousand.
-const PIECES_IN_A_ROW_MAX: u32 = 4;
+const CONSECUTIVE_CHUNKS_MAX: u32 = 4;
 
 /// A read in progress.
 #[derive(Debug)]
@@ -105,7 +105,7 @@ impl Job {
                 let look = self.look(known, batch_bytes_max, |ScannedBatch { header, range }, bytes| {
                     let batch = &bytes[range];
                     let newest = || header.with_newest_time(batch, decompressed_bytes_max).max_timestamp;
-                    let may_hold = || header.leaves_time_open() || newest() >= timestamp;
+                    let may_hold = || header.lacks_max_timestamp() || newest() >= timestamp;
                     if header.next_offset() > log_start && may_hold() {
                         found = find_time(batch, timestamp, log_start, decompressed_bytes_max);
                     }
@@ -126,14 +126,16 @@ impl Job {
 
     /// Returns whether the read has had its maximum of consecutive chunks and must yield to others.
     pub(super) const fn gives_way(&self) -> bool {
-        self.pieces.is_multiple_of(PIECES_IN_A_ROW_MAX)
+        self.pieces.is_multiple_of(CONSECUTIVE_CHUNKS_MAX)
     }
 
     /// Returns the next span to read so that the window holds at least `needed_bytes`.
     pub(super) fn next_read(&mut self, needed_bytes: usize, config: &ReadingConfig) -> Span {
         self.pieces += 1;
         let bytes = match self.request.purpose {
-            _ if self.is_sequential || self.pieces > 2 => config.read_bytes.min(self.request.piece_bytes_max),
+            _ if self.is_sequential || self.pieces > 2 => {
+                config.read_bytes.min(self.request.read_chunk_bytes_max)
+            }
             Purpose::Fetch { bytes_max, .. } => bytes_max.saturating_add(SEARCH_BYTES).min(config.read_bytes),
             Purpose::FindTime { .. } | Purpose::FindBatch { .. } => SEARCH_BYTES.min(config.read_bytes),
         };
@@ -173,12 +175,12 @@ impl Job {
         mut visit: impl FnMut(ScannedBatch, &[u8]) -> Verdict,
     ) -> Look {
         loop {
-            let look = self.look_at_sound(known, batch_bytes_max, &mut visit);
+            let look = self.scan_until_damage(known, batch_bytes_max, &mut visit);
             // Prefer the index file, which leads past the damage without scanning everything after it.
             let is_index_known = self.was_index_sought || !known.may_lead_past_damage();
             let behind = match look {
                 Look::Damaged { position, .. } if is_index_known && position == self.window.position() => {
-                    self.behind_damage(batch_bytes_max)
+                    self.after_damage(batch_bytes_max)
                 }
                 _ => None,
             };
@@ -192,7 +194,7 @@ impl Job {
 
     /// Returns what follows the corrupt batch at the start of the window, unless that batch is wanted. Its length field is trusted only if
     /// another batch with the expected offset begins there.
-    fn behind_damage(&self, batch_bytes_max: usize) -> Option<Behind> {
+    fn after_damage(&self, batch_bytes_max: usize) -> Option<Behind> {
         let (Purpose::Fetch { offset: wanted, .. } | Purpose::FindBatch { offset: wanted }) =
             self.request.purpose
         else {
@@ -214,7 +216,7 @@ impl Job {
     }
 
     /// Like `look`, but stops at the first damage.
-    fn look_at_sound(
+    fn scan_until_damage(
         &mut self,
         known: &mut Known,
         batch_bytes_max: usize,

@@ -129,7 +129,7 @@ impl Reading {
             self.continue_stream(id, request, stream, bytes_max);
         } else {
             let known = self.indexes.take(request.segment());
-            let needs_index = request.needs_index() && known.is_worth_looking_for();
+            let needs_index = request.needs_index() && known.is_worth_loading();
             self.indexes.put(request.segment(), known);
             if needs_index {
                 self.index_files.await_index(id, request);
@@ -178,15 +178,15 @@ impl Reading {
 
     /// Resumes the reads that waited for an index file.
     fn index_loaded(&mut self, loaded: Loaded) {
-        let Loaded { segment, index, has_times, was_found_out, waiting } = loaded;
+        let Loaded { segment, index, has_times, was_checked, waiting } = loaded;
         // A timestamp lookup scans the whole segment if the index file lacks the record timestamps.
         let lacks_times = !has_times
             && waiting.iter().any(|(_, request)| matches!(request.purpose, Purpose::FindTime { .. }));
         self.indexes_loaded += u64::from(index.is_some());
-        if was_found_out && (index.is_none() || lacks_times) {
+        if was_checked && (index.is_none() || lacks_times) {
             self.unindexed.push((segment.partition, segment.name.base));
         }
-        self.indexes.handle_looked_for(segment, index);
+        self.indexes.handle_load_attempted(segment, index);
         for (id, request) in waiting {
             self.begin(id, request, true);
         }
@@ -328,7 +328,7 @@ impl Reading {
 
     /// Requests more of the file. A read that has to queue releases its window, which is read again later.
     fn read_on(&mut self, id: JobId, mut job: Job, needed_bytes: usize, turn: Turn) {
-        if turn == Turn::Last && !self.operations.is_room() {
+        if turn == Turn::Last && !self.operations.has_free_slot() {
             job.window.empty();
         }
         let span = job.next_read(needed_bytes, &self.config);
@@ -358,7 +358,7 @@ impl Reading {
             None if has_more => self.streams.insert(&job.request, job.window),
             None => None,
         };
-        let read_bytes = self.config.read_bytes.min(job.request.piece_bytes_max);
+        let read_bytes = self.config.read_bytes.min(job.request.read_chunk_bytes_max);
         if let Some(stream) = stream
             && job.is_sequential
             && let Some((segment, span)) = self.streams.read_ahead(stream, read_bytes)

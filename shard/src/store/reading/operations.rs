@@ -17,7 +17,7 @@ use crate::gathering::{Gathering, Wanted};
 
 /// Identifies an in-flight chunk. Reused only after hundreds of billions of others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::store) struct PieceId(pub(super) u64);
+pub(in crate::store) struct ReadChunkId(pub(super) u64);
 
 /// A requested range of whole blocks of a segment.
 #[derive(Clone, Copy, Debug)]
@@ -51,8 +51,8 @@ pub(super) struct Operations {
     under_way_max: usize,
     queue: VecDeque<Piece>,
     /// Chunks that are being read or are waiting for their file to be opened.
-    under_way: BTreeMap<PieceId, Piece>,
-    reading: BTreeMap<PieceId, (FileNumber, Option<Gathering>)>,
+    under_way: BTreeMap<ReadChunkId, Piece>,
+    reading: BTreeMap<ReadChunkId, (FileNumber, Option<Gathering>)>,
     started: u64,
     descriptors: Descriptors,
 }
@@ -76,7 +76,7 @@ impl Operations {
     }
 
     /// Returns whether a chunk queued now would start with the next [`start_queued`](Self::start_queued).
-    pub(super) fn is_room(&self) -> bool {
+    pub(super) fn has_free_slot(&self) -> bool {
         self.under_way.len() + self.queue.len() < self.under_way_max
     }
 
@@ -96,7 +96,7 @@ impl Operations {
             && let Some(piece) = self.queue.pop_front()
         {
             self.started += 1;
-            let id = PieceId(self.started % PIECES);
+            let id = ReadChunkId(self.started % PIECES);
             self.under_way.insert(id, piece);
             if let Acquired::Open(file) = self.descriptors.acquire(piece.segment, id, effects) {
                 self.read(id, file, effects);
@@ -156,7 +156,7 @@ impl Operations {
 
     /// Closes an idle file, if any.
     pub(super) fn spare_descriptor<M>(&mut self, effects: &mut Effects<M>) {
-        self.descriptors.spare_one(effects);
+        self.descriptors.close_oldest_idle(effects);
     }
 
     fn opened<M>(
@@ -183,7 +183,7 @@ impl Operations {
         failed
     }
 
-    fn read<M>(&mut self, id: PieceId, file: FileNumber, effects: &mut Effects<M>) {
+    fn read<M>(&mut self, id: ReadChunkId, file: FileNumber, effects: &mut Effects<M>) {
         let Piece { segment, shared, span: Span { position, length }, .. } = self.under_way[&id];
         let mut gathering = shared.map(|shared| {
             let wanted =
@@ -202,7 +202,7 @@ impl Operations {
 }
 
 /// Starts all reads that a chunk of a linked file currently needs.
-fn gather<M>(id: PieceId, file: FileNumber, gathering: &mut Gathering, effects: &mut Effects<M>) {
+fn gather<M>(id: ReadChunkId, file: FileNumber, gathering: &mut Gathering, effects: &mut Effects<M>) {
     while let Some((number, operation)) = gathering.poll(file.id()) {
         let number = u16::try_from(number).expect("a table has a few thousand pieces");
         effects.push(Effect::File { token: token(ReadToken::Read(id, number)), operation });

@@ -56,7 +56,7 @@ pub(in crate::store) struct ReadRequest {
     /// What to find.
     pub(in crate::store) purpose: Purpose,
     /// Maximum chunk size for a fetch that continues a previous one, unless a single batch is larger.
-    pub(in crate::store) piece_bytes_max: usize,
+    pub(in crate::store) read_chunk_bytes_max: usize,
 }
 
 /// What to find in a segment.

@@ -2,7 +2,7 @@
 
 use super::descriptors::FileNumber;
 use super::index_files::LoadNumber;
-use super::operations::PieceId;
+use super::operations::ReadChunkId;
 use crate::effect::FileToken;
 use crate::store::token::StoreToken;
 
@@ -12,7 +12,7 @@ pub(in crate::store) enum ReadToken {
     /// Opening a segment file.
     Open(FileNumber),
     /// Reading a chunk of a segment. A chunk of a linked file takes several operations, which are numbered.
-    Read(PieceId, u16),
+    Read(ReadChunkId, u16),
     /// Closing a segment file.
     Close(FileNumber),
     /// A step of reading an index file.
@@ -46,7 +46,7 @@ impl ReadToken {
         let file = || FileNumber(number());
         match token >> KIND_SHIFT {
             0 => Self::Open(file()),
-            1 => Self::Read(PieceId(value >> u16::BITS), value as u16),
+            1 => Self::Read(ReadChunkId(value >> u16::BITS), value as u16),
             2 => Self::Close(file()),
             3 => Self::Index(LoadNumber(number())),
             kind => unreachable!("reading never made a token of kind {kind}"),
@@ -68,8 +68,8 @@ mod tests {
         for token in [
             ReadToken::Open(FileNumber(0)),
             ReadToken::Open(FileNumber(u32::MAX)),
-            ReadToken::Read(PieceId(0), 0),
-            ReadToken::Read(PieceId(PIECES - 1), u16::MAX),
+            ReadToken::Read(ReadChunkId(0), 0),
+            ReadToken::Read(ReadChunkId(PIECES - 1), u16::MAX),
             ReadToken::Close(FileNumber(7)),
             ReadToken::Index(LoadNumber(u32::MAX)),
         ] {

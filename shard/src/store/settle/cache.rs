@@ -11,10 +11,10 @@ use crate::store::Store;
 use crate::time::Mono;
 
 /// Eviction granularity: the bytes that trigger a flush cycle, divided by this.
-const PARTS_OF_WINDOW: usize = 32;
+const EVICTION_STEPS_PER_CYCLE: usize = 32;
 
 /// Memory of deleted records that is freed per iteration. Freeing a gigabyte at once takes 100 ms.
-const LEAVING_BYTES_PER_TURN: usize = 8 << 20;
+const FREED_BYTES_PER_TURN: usize = 8 << 20;
 
 /// Maximum growth rate of record memory beyond what flush cycles need, in bytes per second, granted in quarters. The kernel must find and
 /// zero each new page, which with large batches costs more than everything else, whereas memory freed by evicting the oldest records is
@@ -64,7 +64,7 @@ impl Marks {
     /// Records that the write of a commit group with `bytes` of records has started.
     pub(super) fn note_group(&mut self, place: LogPlace, bytes: usize, config: &SegmentFlushConfig) {
         self.note_recovered(bytes);
-        if self.bytes_since >= config.start_bytes / PARTS_OF_WINDOW {
+        if self.bytes_since >= config.start_bytes / EVICTION_STEPS_PER_CYCLE {
             self.note(place);
         }
     }
@@ -110,7 +110,7 @@ impl Leaving {
     }
 
     fn go_on(&mut self) {
-        let mut left_bytes = LEAVING_BYTES_PER_TURN;
+        let mut left_bytes = FREED_BYTES_PER_TURN;
         while let Some(tail) = self.0.front_mut()
             && left_bytes > 0
         {
@@ -124,7 +124,7 @@ impl Leaving {
 
 impl Store {
     /// Frees the memory of deleted records, and evicts flushed ones if memory is scarce.
-    pub(super) fn tend_memory(&mut self, now: Mono) {
+    pub(super) fn trim_memory(&mut self, now: Mono) {
         self.settling.growth.note(now, self.tail_bytes);
         self.settling.leaving.go_on();
         self.bound_cache();
@@ -136,7 +136,7 @@ impl Store {
         while (self.is_memory_scarce()
             || self.tail_bytes > self.settling.growth.bytes_max
             || self.settling.marks.bytes > self.config.settle.press_bytes)
-            && let Some(place) = self.settling.marks.pop(self.settling.former_upto)
+            && let Some(place) = self.settling.marks.pop(self.settling.last_cycle_upto)
         {
             for here in self.residents.iter_mut().flatten() {
                 let charged = here.partition.tail().charged_bytes();
@@ -159,7 +159,7 @@ mod tests {
     #[test]
     fn marks_know_what_lies_behind_them() {
         let at = |sequence| LogPlace { sequence: Sequence(sequence), ..LogPlace::default() };
-        let config = SegmentFlushConfig::within(PARTS_OF_WINDOW * 4 * 100, u64::MAX);
+        let config = SegmentFlushConfig::within(EVICTION_STEPS_PER_CYCLE * 4 * 100, u64::MAX);
         let mut marks = Marks::default();
         for sequence in 1..=5 {
             marks.note_group(at(sequence), 60, &config);
@@ -193,7 +193,7 @@ mod tests {
                 next_offset: Offset(offset + 1),
                 max_timestamp: TimestampMs(0),
                 bytes: Bytes::new(),
-                charge: LEAVING_BYTES_PER_TURN / 2,
+                charge: FREED_BYTES_PER_TURN / 2,
                 place: LogPlace::default(),
                 arrived: None,
                 position: None,

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use ringmain_wal::block::{BLOCK_BYTES, aligned_room, round_up};
+use ringmain_wal::block::{BLOCK_BYTES, aligned_with_capacity, round_up};
 use ringmain_wal::names::{PARTITIONS_DIRECTORY, partition_directory, segment_file_name};
 use ringmain_wal::segment::IndexBuilder;
 use ringmain_wal::state::SegmentExtent;
@@ -196,7 +196,7 @@ impl SegmentFlushJob {
     pub fn handle(&mut self, result: Result<FileOutcome, FileError>) -> Result<bool, FileError> {
         let outcome = match result {
             Err(error) if error.is_about_path() => {
-                self.step = self.clear_way(error)?;
+                self.step = self.resolve_obstacle(error)?;
                 return Ok(false);
             }
             result => result?,
@@ -275,7 +275,7 @@ impl SegmentFlushJob {
 
     /// Chooses the next measure against an obstacle to creating a segment. One partition's files must not stop the node, so anything else
     /// that occupies one of their names is moved aside.
-    fn clear_way(&mut self, error: FileError) -> Result<Step, FileError> {
+    fn resolve_obstacle(&mut self, error: FileError) -> Result<Step, FileError> {
         let (cleared, step) = match (self.step, self.cleared) {
             _ if !self.is_new => return Err(error),
             (Step::Open, Cleared::Nothing) if error.is_missing() => {
@@ -303,7 +303,7 @@ impl SegmentFlushJob {
     fn chunk(&mut self, bytes_max: usize) -> Bytes {
         let front = core::mem::take(&mut self.front);
         let length = round_up((front.len() + self.left_bytes).min(bytes_max));
-        let mut chunk = aligned_room(length);
+        let mut chunk = aligned_with_capacity(length);
         chunk.extend_from_slice(&front);
         let mut filled = front.len();
         while filled < length

@@ -53,7 +53,7 @@ pub(super) struct Settling {
     /// A cycle ended in the last iteration. The next may begin, and requests waiting for capacity check again.
     has_ended: bool,
     /// The last cycle flushed, relogged or recorded in a state everything up to this position.
-    former_upto: LogPlace,
+    last_cycle_upto: LogPlace,
     marks: Marks,
     growth: Growth,
     pub(super) leaving: Leaving,
@@ -110,7 +110,7 @@ impl Settling {
         Self {
             window: None,
             has_ended: false,
-            former_upto: begins,
+            last_cycle_upto: begins,
             marks: Marks::default(),
             growth: Growth::new(config),
             leaving: Leaving::default(),
@@ -211,7 +211,7 @@ impl Store {
             self.settling.retry_at = Some(now.mono + RETRY_AFTER);
         }
         if self.settling.window.is_none() {
-            if self.is_ready() && self.wants_window() {
+            if self.is_ready() && self.should_begin_cycle() {
                 self.begin_flush_cycle();
             } else if self.is_ready()
                 && !self.closing
@@ -220,7 +220,7 @@ impl Store {
             {
                 self.begin_partial_flush_cycle();
             } else {
-                return self.tend_memory(now.mono);
+                return self.trim_memory(now.mono);
             }
         }
         for _ in 0..PARTITIONS_PER_TURN {
@@ -235,7 +235,7 @@ impl Store {
             }
         }
         // Trim the cache before checking for memory pressure, since cached records are not pressure.
-        self.tend_memory(now.mono);
+        self.trim_memory(now.mono);
         self.start_steps(now.mono, effects);
         self.start_sharing_steps(effects);
         if self.is_flush_cycle_complete() {
@@ -285,7 +285,7 @@ impl Store {
                 self.abort_flush_job(place, effects);
             }
             Err(error) if running.job.is_reading() || running.job.has_lost_segment(error) => {
-                self.go_on_elsewhere(place, is_stale, error, effects);
+                self.retry_in_new_segment(place, is_stale, error, effects);
             }
             Err(error) => return Err(format!("settling into {path} failed: {error}")),
         }
@@ -349,13 +349,13 @@ impl Store {
         };
         let charge: usize = run.iter().map(|batch| batch.charge).sum();
         let gathered = self.commit.gathered_bytes() + charge;
-        let has_ready_room = !self.preparation.is_disk_full() || self.has_ready_room(2 * gathered);
+        let fits_prepared_files = !self.preparation.is_disk_full() || self.fits_prepared_files(2 * gathered);
         let config = &self.config.settle;
         let here = resident(&mut self.residents, slot);
         let partition = &mut here.partition;
         let window = self.settling.window.as_mut().expect("partitions are looked at in a window");
         let may_carry = !is_aged
-            && has_ready_room
+            && fits_prepared_files
             && bytes < config.small_tail_bytes
             && window.carried_bytes + charge <= config.carried_bytes_max
             && !partition.is_unproven()
@@ -451,10 +451,10 @@ impl Store {
     /// Starts the next step of every idle job, as far as the token bucket allows.
     fn start_steps<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         self.settling.paused_until = None;
-        let pressed = self.is_pressed();
+        let pressed = self.is_under_pressure();
         let is_late =
             pressed || self.settling.begins_to_fall_behind(self.counters.flushed_bytes, &self.config.settle);
-        let Some(piece_bytes) = self.piece_beside_log(is_late) else { return };
+        let Some(piece_bytes) = self.background_write_limit(is_late) else { return };
         for (place, running) in self.settling.jobs.iter_mut().enumerate() {
             let Some(running) = running.as_mut().filter(|running| !running.step_under_way) else { continue };
             let bytes = running.job.next_bytes(piece_bytes) as u64;
@@ -476,7 +476,7 @@ impl Store {
         let id = job.partition();
         self.settling.unblock();
         self.settling.disk_full = false;
-        self.tell_of_obstacles(&job);
+        self.report_obstacles(&job);
         let Settled { extent, index } = job.finish();
         let Some(&slot) = self.slots.get(&id) else { return };
         let here = resident(&mut self.residents, slot);

@@ -12,7 +12,7 @@ use crate::store::{Store, resident};
 
 impl Store {
     /// Handles a job whose open segment is unreadable or missing: its batches go into a new segment.
-    pub(super) fn go_on_elsewhere<M>(
+    pub(super) fn retry_in_new_segment<M>(
         &mut self,
         index: usize,
         is_stale: bool,
@@ -37,7 +37,7 @@ impl Store {
     }
 
     /// Reports what a finished job moved aside, and whether the partition lost its whole directory.
-    pub(super) fn tell_of_obstacles(&mut self, job: &SegmentFlushJob) {
+    pub(super) fn report_obstacles(&mut self, job: &SegmentFlushJob) {
         let id = job.partition();
         if let Some(path) = job.put_aside() {
             let problem = format!("it was in the way of {}, and has this name since", job.path());

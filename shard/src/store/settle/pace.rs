@@ -46,7 +46,7 @@ impl Settling {
 
 impl Store {
     /// Returns whether a flush cycle should begin.
-    pub(super) fn wants_window(&self) -> bool {
+    pub(super) fn should_begin_cycle(&self) -> bool {
         let Settling { inherits, gathered_since, refused_since, lacked_log_since, was_thorough, .. } =
             self.settling;
         // Each cycle moves the relogged batches forward, until they are in the next file and the old one can be released.
@@ -56,14 +56,14 @@ impl Store {
         let waits = || {
             let awaited = self.awaited_file();
             awaited.is_some_and(|first| {
-                self.log_place(first.previous().min(self.commit.mark())) <= self.settling.former_upto
+                self.log_place(first.previous().min(self.commit.mark())) <= self.settling.last_cycle_upto
             })
         };
         !self.closing && (inherits || is_due && !waits())
     }
 
     /// Returns whether flushing is late or memory or log space is short. Flushing then runs unthrottled.
-    pub(super) fn is_pressed(&self) -> bool {
+    pub(super) fn is_under_pressure(&self) -> bool {
         let log_bytes_max = self.config.commit.log_bytes_max;
         let is_late = self.settling.gathered_since >= self.config.settle.start_bytes
             || self.settling.falls_behind(self.counters.flushed_bytes, &self.config.settle);

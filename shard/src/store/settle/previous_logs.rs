@@ -6,16 +6,16 @@ use crate::store::Store;
 
 impl Store {
     /// Returns whether anything still depends on the logs of previous runs, so that their files are needed.
-    pub fn rests_on_former_logs(&self) -> bool {
+    pub fn needs_previous_logs(&self) -> bool {
         let is_unmarked = self.settling.marked_with.is_some_and(|sequence| sequence > self.commit.mark());
         // On a full disk that commit group may be waiting for the very space that those logs take.
-        self.settling.inherits || is_unmarked && !self.is_log_held_up()
+        self.settling.inherits || is_unmarked && !self.is_log_stalled()
     }
 
     /// Handles that everything that depended on previous logs is durable in this one. They are released only once a further commit group,
     /// whose header records that, is durable too. Otherwise, if the newest group became corrupt, recovery would mistake it for a torn write
     /// and treat the partitions that only it names as empty.
-    pub(super) fn give_up_former_logs(&mut self) {
+    pub(super) fn release_previous_logs(&mut self) {
         if !self.settling.inherits {
             return;
         }

@@ -13,7 +13,7 @@ use super::Settling;
 use super::stranded::Stranded;
 
 /// The states of all partitions together take at most the log size divided by this.
-const STATES_OF_LOG: u64 = 8;
+const STATES_LOG_DIVISOR: u64 = 8;
 
 /// A flush cycle.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ impl Store {
         let last = awaited.map_or(self.commit.mark(), |first| first.previous().min(self.commit.mark()));
         let upto = self.log_place(last);
         let is_thorough = self.settling.refused_since;
-        let renewed_before = if is_thorough { upto } else { self.settling.former_upto };
+        let renewed_before = if is_thorough { upto } else { self.settling.last_cycle_upto };
         self.settling.gathered_since = 0;
         self.settling.refused_since = false;
         self.settling.lacked_log_since = false;
@@ -98,7 +98,7 @@ impl Store {
         // Linked segments have their own limit, which a restart with fewer shards may exceed. No producers are dropped for that.
         let extents = self.partitions().flat_map(|partition| partition.segments().extents());
         let shared_bytes = extents.filter(|extent| extent.shared.is_some()).count() * STATE_SEGMENT_BYTES;
-        let states_bytes_max = self.config.commit.log_bytes_max / STATES_OF_LOG + shared_bytes as u64;
+        let states_bytes_max = self.config.commit.log_bytes_max / STATES_LOG_DIVISOR + shared_bytes as u64;
         let mut producers_max = PRODUCERS_MAX;
         loop {
             let states_bytes: usize = self.partitions().map(Partition::state_bytes_max).sum();
@@ -136,7 +136,7 @@ impl Store {
         if self.settling.stranded.raises_limits() {
             self.settling.stranded = Stranded::among(self.partitions(), &self.config);
         }
-        self.settling.former_upto = window.upto;
+        self.settling.last_cycle_upto = window.upto;
         self.settling.marks.note(window.upto);
         self.bound_cache();
         let generation = self.config.commit.generation;
@@ -149,7 +149,7 @@ impl Store {
             return;
         }
         self.recycle(needed.sequence);
-        self.give_up_former_logs();
+        self.release_previous_logs();
     }
 
     /// Schedules the removal of the log files that end before commit group `needed`.

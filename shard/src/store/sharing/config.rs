@@ -17,7 +17,7 @@ pub struct SharingConfig {
     pub states_bytes_max: u64,
     /// Interval between scans for mostly unused files. Far longer than the retention interval, since retention deletes the parts of a file
     /// at about the same time.
-    pub look_every: Duration,
+    pub sparse_scan_every: Duration,
 }
 
 impl SharingConfig {
@@ -29,7 +29,7 @@ impl SharingConfig {
             part_bytes_min: 1 << 20,
             percent_min: 75,
             states_bytes_max: (start_bytes as u64 / 32).min(4 << 20),
-            look_every: Duration::from_secs(300),
+            sparse_scan_every: Duration::from_secs(300),
         }
     }
 

@@ -182,7 +182,7 @@ impl Store {
             match index {
                 Some(index) => {
                     self.adopt(id, extent, &index, now);
-                    self.sharing.note_stayed(number, now.mono);
+                    self.sharing.note_file_linked(number, now.mono);
                 }
                 // The link is removed together with its partition.
                 None if self.removal.concerns_partition(id) => {}

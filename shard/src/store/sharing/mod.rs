@@ -72,7 +72,7 @@ struct LogFile {
     /// The file may have other links, so it is never reused under its own name.
     is_linked: bool,
     /// One of its links has become a segment.
-    has_stayed: bool,
+    is_segment_file: bool,
     /// Part of the file was never written, so reusing it would be slow.
     is_left_early: bool,
 }
@@ -108,7 +108,7 @@ impl Sharing {
                 // The first file is smaller than later ones, so it is never linked.
                 parts: (group.file == 0).then(BTreeMap::new),
                 is_linked: false,
-                has_stayed: false,
+                is_segment_file: false,
                 is_left_early: false,
             });
         }
@@ -152,14 +152,14 @@ impl Sharing {
     }
 
     /// Returns how many log files were linked recently. That many spares may be kept on top of the log's limit.
-    pub(super) fn stayed_lately(&self, now: Mono) -> usize {
+    pub(super) fn recently_linked(&self, now: Mono) -> usize {
         self.stayed.len() - self.stayed.partition_point(|&stayed| stayed + REPLACED_WITHIN <= now)
     }
 
     /// Records that log file `number` has become a segment of a partition.
-    fn note_stayed(&mut self, number: u32, now: Mono) {
-        if self.file(number).is_some_and(|file| !core::mem::replace(&mut file.has_stayed, true)) {
-            self.stayed.drain(..self.stayed.len() - self.stayed_lately(now));
+    fn note_file_linked(&mut self, number: u32, now: Mono) {
+        if self.file(number).is_some_and(|file| !core::mem::replace(&mut file.is_segment_file, true)) {
+            self.stayed.drain(..self.stayed.len() - self.recently_linked(now));
             self.stayed.push_back(now);
         }
     }

@@ -55,7 +55,8 @@ impl Store {
     pub(in crate::store) fn awaited_file(&self) -> Option<Sequence> {
         let config = self.sharing.config.as_ref().filter(|_| self.sharing.is_bulk())?;
         let file_bytes = self.config.commit.file_bytes;
-        if !self.settling.can_wait(&self.config.settle, 2 * file_bytes) || !self.has_room_for_parts(config) {
+        if !self.settling.can_wait(&self.config.settle, 2 * file_bytes) || !self.states_allow_linking(config)
+        {
             return None;
         }
         let is_committed = |file: &LogFile| {
@@ -126,13 +127,13 @@ impl Store {
         file.last < self.commit.mark()
     }
 
-    fn has_room_for_parts(&self, config: &SharingConfig) -> bool {
+    fn states_allow_linking(&self, config: &SharingConfig) -> bool {
         self.settling.states_bytes() <= config.states_bytes_max
     }
 
     /// Returns the partitions' parts of a file, if they are large enough for it to be linked.
     fn parts_of(&self, file: &LogFile) -> Option<BTreeMap<PartitionId, Planned>> {
-        let config = self.sharing.config.as_ref().filter(|config| self.has_room_for_parts(config))?;
+        let config = self.sharing.config.as_ref().filter(|config| self.states_allow_linking(config))?;
         let (topic, _) = file.main_topic()?;
         let parts: BTreeMap<PartitionId, Planned> = file
             .large

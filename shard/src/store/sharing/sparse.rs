@@ -115,13 +115,13 @@ impl Sparse {
 
 impl Store {
     /// Continues the scan for mostly unused files, if one is due.
-    pub(in crate::store) fn look_for_sparse<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
+    pub(in crate::store) fn scan_for_sparse_files<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         if self.sparse.due.is_some_and(|due| due <= now) {
             self.count_needed();
         }
         let sparse = &mut self.sparse;
         if sparse.is_wanted && sparse.due.is_none() {
-            sparse.due = Some(now + sparse.config.look_every);
+            sparse.due = Some(now + sparse.config.sparse_scan_every);
         }
         if sparse.counting.is_none()
             && let Some(next @ (_, Needed { name: (id, name), .. })) = sparse.uncounted.pop()
@@ -133,7 +133,7 @@ impl Store {
     }
 
     /// Handles the result of a link count query. The file may be gone.
-    pub(in crate::store) fn handle_names_counted(&mut self, result: &Result<FileOutcome, FileError>) {
+    pub(in crate::store) fn handle_link_count(&mut self, result: &Result<FileOutcome, FileError>) {
         let sparse = &mut self.sparse;
         let (file, Needed { bytes, names, .. }) = sparse.counting.take().expect("they were asked for");
         if let Ok(FileOutcome::Status { links, .. }) = *result

@@ -26,7 +26,7 @@ use super::disk::Disk;
 use super::node::{flush_config, store_config};
 use super::replayed::{Served, replay};
 use crate::inspection::{Inspected, Unsound};
-use crate::partition::producers::Newcomers;
+use crate::partition::producers::NewProducerPolicy;
 use crate::replica::message::Message;
 use crate::replica::{HEARTBEAT_EVERY, Replicas};
 use crate::store::*;
@@ -193,7 +193,7 @@ impl Cluster {
                 Err(code) => self.failed.push((ticket.0, code)),
             }
         }
-        if !member.store.rests_on_former_logs() {
+        if !member.store.needs_previous_logs() {
             let served_from = member.generation;
             let is_needed = |path: &str| {
                 parse_log_file_name(path).is_none_or(|(generation, ..)| generation >= served_from)
@@ -245,8 +245,9 @@ impl Cluster {
         let batch = builder.finish().unwrap();
         let header = BatchHeader::parse(&batch).unwrap();
         let member = &mut self.members[node];
-        let terms = Terms { until, newcomers: Newcomers::AtZero, enrolled: None };
-        let outcome = member.store.produce_on(terms, ID, (&header, &batch), None, Some(Ticket(ticket)));
+        let terms = Terms { until, newcomers: NewProducerPolicy::AtZero, enrolled: None };
+        let outcome =
+            member.store.produce_with_terms(terms, ID, (&header, &batch), None, Some(Ticket(ticket)));
         if outcome == ProduceOutcome::Waiting {
             self.sent.insert(ticket, None);
         }
@@ -304,7 +305,7 @@ impl Cluster {
             for (from, to) in (0..NODES).flat_map(|from| (0..NODES).map(move |to| (from, to))) {
                 if from != to && self.reaches(from, to) {
                     self.members[to].replicas.handle_heard(self.now.mono, peer(from));
-                    if self.members[from].store.lacks_disk_room() {
+                    if self.members[from].store.lacks_disk_space() {
                         self.members[to].replicas.handle_disk_full(self.now.mono, peer(from));
                     }
                 }

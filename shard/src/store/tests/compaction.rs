@@ -31,7 +31,7 @@ pub(super) fn fill_anew(node: &mut Node, id: PartitionId) {
         let mut batch = builder.finish().unwrap().to_vec();
         stamp(&mut batch, Offset(offset), epoch);
         let header = BatchHeader::parse(&batch).unwrap();
-        while node.store.append_copy(id, &header, &batch).is_err() {
+        while node.store.append_as_follower(id, &header, &batch).is_err() {
             node.rest(1);
         }
         node.pass(1);

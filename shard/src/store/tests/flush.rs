@@ -121,7 +121,7 @@ fn nothing_waits_for_a_sync_where_copies_forget_deletions_that_all_have() {
                 assert_eq!(outcome, ProduceOutcome::Waiting);
             } else {
                 let header = BatchHeader { base_offset, ..header };
-                assert_eq!(node.store.append_copy(id, &header, &batch), Ok(()));
+                assert_eq!(node.store.append_as_follower(id, &header, &batch), Ok(()));
             }
             node.pass(0);
             let writes = node.disk.under_way();

@@ -10,7 +10,7 @@ use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ProducerId, Timestamp
 use super::disk::Disk;
 use super::node::{KEYED, RELAXED};
 use super::replayed;
-use crate::partition::producers::Newcomers;
+use crate::partition::producers::NewProducerPolicy;
 use crate::partition::{Admission, Partition};
 use crate::recovery::Recovered;
 
@@ -235,7 +235,7 @@ impl Expected {
             return Some(format!("epochs {rows:?} against {:?}", header(batch)));
         }
         let newest = self.batches.last().map(header)?;
-        let is_forgotten = |header: &BatchHeader| !matches!(partition.admit(header, Newcomers::AtZero), Admission::Duplicate(batch) if batch.base_offset == header.base_offset);
+        let is_forgotten = |header: &BatchHeader| !matches!(partition.admit(header, NewProducerPolicy::AtZero), Admission::Duplicate(batch) if batch.base_offset == header.base_offset);
         self.remembered(newest.producer).find(is_forgotten).map(|header| format!("forgot {header:?}"))
     }
 }

@@ -201,7 +201,7 @@ fn windows_give_back_log_files_and_the_newest_records_stay_in_memory() {
     node.crash(true);
     node.rest(1);
     node.check_at_rest();
-    assert!(!node.store.rests_on_former_logs());
+    assert!(!node.store.needs_previous_logs());
 }
 
 #[test]
@@ -210,7 +210,7 @@ fn former_logs_go_when_a_header_says_that_what_took_their_place_is_durable() {
     fill(&mut node, 3);
     node.rest(1);
     node.crash(true);
-    while node.store.rests_on_former_logs() {
+    while node.store.needs_previous_logs() {
         if !node.step() {
             node.pass(1);
         }
@@ -427,7 +427,7 @@ fn a_log_start_among_carried_batches_is_settled_by_the_next_start() {
         node.crash(loses_power);
         assert_eq!(starts_with(&node), Some(Offset(12)), "the batch that holds the log start");
         node.rest(1);
-        assert!(!node.store.rests_on_former_logs());
+        assert!(!node.store.needs_previous_logs());
         node.check_at_rest();
     }
     node.truncate(id, Offset(0));

@@ -404,7 +404,7 @@ impl Node {
     ) -> Option<(Offset, TimestampMs)> {
         let mut behind = None;
         loop {
-            let wanted = TimeWanted { timestamp, behind, decompressed_bytes_max: 1 << 20 };
+            let wanted = TimestampQuery { timestamp, behind, decompressed_bytes_max: 1 << 20 };
             let mut effects: Effects<()> = Vec::new();
             let is_requested =
                 self.store.find_timestamp_in_segment(Ticket(0), id, wanted, &mut effects).unwrap();
@@ -546,7 +546,7 @@ impl Node {
                 Ok(_) => self.history.handle_acknowledged(ticket.0 as usize),
                 Err(Reason::NotLeader | Reason::UnknownTopicOrPartition) => {}
                 Err(Reason::DiskFull) if self.store.abandoned => {}
-                Err(Reason::TimedOut) if self.store.is_log_held_up() => self.timed_out += 1,
+                Err(Reason::TimedOut) if self.store.is_log_stalled() => self.timed_out += 1,
                 Err(code) => assert!(self.stopped.is_some(), "{code:?}"),
             }
         }
@@ -554,7 +554,7 @@ impl Node {
         // An index file may be written in part, and is made again.
         self.faults.extend(faults.filter(|fault| !fault.path.ends_with(".index")));
         let served_from = self.generation;
-        if !self.store.rests_on_former_logs() {
+        if !self.store.needs_previous_logs() {
             let is_needed = |path: &str| {
                 parse_log_file_name(path).is_none_or(|(generation, ..)| generation >= served_from)
             };

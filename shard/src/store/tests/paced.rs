@@ -89,7 +89,7 @@ fn memory_for_the_next_batch_is_found_in_turns_of_its_own_while_batches_are_rare
             node.pass(250);
         }
         produce(&mut node);
-        assert!(!node.store.wants_memory_ahead());
+        assert!(!node.store.should_prefault());
         while node.step() {}
         let is_due = |node: &Node| node.store.deadline().is_some_and(|due| due <= node.now().mono);
         (0..1_000).take_while(|_| is_due(&node).then(|| node.pass(0)).is_some()).count()

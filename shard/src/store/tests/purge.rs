@@ -5,7 +5,7 @@ use ringmain_wire::ids::{ProducerEpoch, ProducerId, ProducerSequence};
 
 use super::*;
 use crate::partition::Isolation;
-use crate::partition::producers::Newcomers;
+use crate::partition::producers::NewProducerPolicy;
 
 #[test]
 fn aborted_records_are_removed_before_their_list_gets_long() {
@@ -27,11 +27,11 @@ fn aborted_records_are_removed_before_their_list_gets_long() {
         let marker =
             Marker { producer, epoch, commits, coordinator_epoch, decided_at, first }.encode(node.now().wall);
         let enrolled = Some(CoordinatorPosition { epoch: coordinator_epoch, offset: Offset(2 * number) });
-        let terms = Terms { until: Until::Committed, newcomers: Newcomers::AtZero, enrolled };
+        let terms = Terms { until: Until::Committed, newcomers: NewProducerPolicy::AtZero, enrolled };
         for batch in [records, marker] {
             let header = BatchHeader::parse(&batch).unwrap();
             assert_eq!(
-                node.store.produce_on(terms, id, (&header, &batch), None, None),
+                node.store.produce_with_terms(terms, id, (&header, &batch), None, None),
                 ProduceOutcome::Waiting
             );
         }

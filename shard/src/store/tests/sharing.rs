@@ -14,13 +14,13 @@ const FILE_BYTES: usize = 32 << 10;
 const VALUE_BYTES: usize = 3_800;
 
 fn config(percent_min: u64, batch_bytes_min: usize) -> SegmentFlushConfig {
-    let look_every = Duration::from_millis(700);
+    let sparse_scan_every = Duration::from_millis(700);
     let sharing = SharingConfig {
         batch_bytes_min,
         part_bytes_min: 1,
         percent_min,
         states_bytes_max: 1 << 20,
-        look_every,
+        sparse_scan_every,
     };
     SegmentFlushConfig { sharing: Some(sharing), ..flush_config() }
 }

@@ -75,7 +75,7 @@ fn what_stands_behind_a_batch_without_room_is_not_refused_for_the_gap() {
     let is_group = |_, operation: &FileOperation| is_group(operation);
     for lacks_room in [&is_log_file as &dyn Fn(FileToken, &FileOperation) -> bool, &is_group] {
         refuse_room(&mut node, lacks_room);
-        assert!(node.store.lacks_disk_room());
+        assert!(node.store.lacks_disk_space());
         for sequence in [1, 2] {
             let refused = ProduceOutcome::Refused(Reason::DiskFull);
             assert_eq!(send(&mut node, sequence), refused, "{sequence}");
@@ -111,10 +111,10 @@ fn room_to_write_over_a_log_file_is_waited_for() {
     for _ in 0..3 {
         node.disk.put(RESERVE);
         refuse_room(&mut node, |_, operation| is_group(operation));
-        assert!(node.store.is_log_held_up());
+        assert!(node.store.is_log_stalled());
         node.check_crash();
         node.rest(2);
-        assert_eq!((node.store.is_log_held_up(), &node.stopped), (false, &None));
+        assert_eq!((node.store.is_log_stalled(), &node.stopped), (false, &None));
         assert!(node.disk.paths().all(|path| path != RESERVE), "its room was kept for this");
         fill(&mut node, 20);
     }
@@ -129,9 +129,9 @@ fn room_that_was_given_up_is_left_to_deletions_until_it_is_kept_again() {
     fill(&mut node, 20);
     node.disk.put(RESERVE);
     refuse_room(&mut node, |_, operation| is_group(operation));
-    assert!(node.store.poll_room_given_up() && !node.store.poll_room_given_up(), "it is told once");
+    assert!(node.store.poll_reserve_released() && !node.store.poll_reserve_released(), "it is told once");
     node.rest(3);
-    assert_eq!((node.store.is_log_held_up(), node.store.is_disk_full()), (false, true));
+    assert_eq!((node.store.is_log_stalled(), node.store.is_disk_full()), (false, true));
     let used_bytes = node.disk.used_bytes();
     assert_eq!(node.produce(partition_id(0, 0), 2, 1_000), Err(Reason::DiskFull));
     node.remove(partition_id(1, 0));
@@ -150,12 +150,12 @@ fn room_that_was_given_up_is_left_to_deletions_until_it_is_kept_again() {
 fn a_shard_takes_nothing_of_the_room_that_another_has_given_up() {
     let mut node = Node::new(flush_config(), 42);
     fill(&mut node, 20);
-    node.store.note_room_given_up(node.now.mono);
+    node.store.note_reserve_released(node.now.mono);
     assert!(!node.store.is_disk_full(), "nobody would say that there is room again");
     node.store.set_room_kept();
-    node.store.note_room_given_up(node.now.mono);
+    node.store.note_reserve_released(node.now.mono);
     assert_eq!(node.produce(partition_id(0, 0), 2, 1_000), Err(Reason::DiskFull));
-    assert!(!node.store.poll_room_given_up(), "who has heard of it does not pass it on");
+    assert!(!node.store.poll_reserve_released(), "who has heard of it does not pass it on");
     node.disk.put(RESERVE);
     node.rest(3);
     assert_eq!(node.produce(partition_id(0, 0), 2, 1_000), Ok(()));

@@ -73,7 +73,7 @@ fn what_waits_for_a_majority_takes_a_part_of_the_log_and_others_go_on() {
     go_on(&mut node);
     assert!(node.store.log_bytes() <= node.store.log_bytes_max());
     let end = node.store.partition(WAITS).unwrap().end();
-    node.store.commit_on(WAITS, end, end);
+    node.store.commit_as_leader(WAITS, end, end);
     assert!(fill_uncommitted(&mut node, WAITS) > file_bytes / 4, "what is committed takes no part of it");
     node.store.step_down(WAITS);
     node.store.remove(other, &mut Effects::<()>::new());
@@ -98,7 +98,7 @@ fn a_partition_whose_copies_answer_goes_on_beside_several_whose_copies_do_not() 
         });
         assert!(is_taken, "batch {number}: {:?}", node.store.counters());
         let end = node.store.partition(id(6)).unwrap().end();
-        node.store.commit_on(id(6), end, end);
+        node.store.commit_as_leader(id(6), end, end);
     }
     assert!(node.store.counters().log_files_recycled > 0, "it has gone round the log");
 }
@@ -121,7 +121,7 @@ fn partitions_whose_copies_answer_go_on_beside_very_many_whose_copies_do_not() {
         refused += u32::from(!is_taken(&mut node, silent));
         assert!(is_taken(&mut node, 0), "beside {silent}: {:?}", node.store.counters());
         let end = node.store.partition(id(0)).unwrap().end();
-        node.store.commit_on(id(0), end, end);
+        node.store.commit_as_leader(id(0), end, end);
     }
     assert!((5..40).contains(&refused), "{refused} of those whose copies do not answer have found no room");
 }
@@ -147,7 +147,7 @@ fn a_start_that_finds_more_than_its_log_holds_exceeds_it_until_that_is_committed
     let mut node = start_with_uncommitted(400);
     node.pass(1);
     node.rest(5);
-    assert!(!node.store.rests_on_former_logs(), "{:?}", node.store.counters());
+    assert!(!node.store.needs_previous_logs(), "{:?}", node.store.counters());
     assert!(node.store.log_bytes() > node.store.log_bytes_max());
     // Others stand until one of them has led long enough to commit it.
     for epoch in 2..40 {
@@ -171,7 +171,7 @@ fn a_log_that_is_full_of_what_nobody_commits_takes_metadata_and_shrinks_once_tha
     let (_, mut change) = batch_of(100);
     stamp(&mut change, Offset(0), LeaderEpoch(1));
     let header = BatchHeader::parse(&change).unwrap();
-    assert_eq!(node.store.append_copy(PartitionId::METADATA, &header, &change), Ok(()));
+    assert_eq!(node.store.append_as_follower(PartitionId::METADATA, &header, &change), Ok(()));
     go_to_rest(&mut node);
     assert_eq!(node.store.durable_upto(), node.store.logged_upto());
     node.store.remove_local_replica(WAITS, &mut Effects::<()>::new());
@@ -249,10 +249,10 @@ fn a_copy_is_taken_where_producers_are_refused() {
     assert_eq!(node.produce(partition_id(0, 0), 2, 1_000), Err(Reason::OverBudget));
     node.store.create_replica(WAITS);
     let (header, batch) = batch_of(1_000);
-    assert_eq!(node.store.append_copy(WAITS, &header, &batch), Ok(()));
+    assert_eq!(node.store.append_as_follower(WAITS, &header, &batch), Ok(()));
     let copies = (1..100).take_while(|&offset| {
         let header = BatchHeader { base_offset: Offset(offset), ..header };
-        node.store.append_copy(WAITS, &header, &batch).is_ok()
+        node.store.append_as_follower(WAITS, &header, &batch).is_ok()
     });
     assert!(copies.count() < 99, "there is an end to that too");
 }
@@ -263,7 +263,7 @@ fn a_copy_takes_a_batch_that_only_its_leader_has_the_memory_for() {
     node.store.config.gathered_bytes_max = 8 << 10;
     node.store.create_replica(WAITS);
     let (header, batch) = batch_of(20_000);
-    assert_eq!(node.store.append_copy(WAITS, &header, &batch), Ok(()));
+    assert_eq!(node.store.append_as_follower(WAITS, &header, &batch), Ok(()));
 }
 
 #[test]
@@ -276,9 +276,9 @@ fn a_copy_without_room_finds_some_once_what_it_has_is_committed() {
         let mut batch = batch.clone();
         stamp(&mut batch, node.store.partition(WAITS).unwrap().end(), epoch);
         let header = BatchHeader::parse(&batch).unwrap();
-        let is_refused = node.store.append_copy(WAITS, &header, &batch).is_err();
+        let is_refused = node.store.append_as_follower(WAITS, &header, &batch).is_err();
         go_to_rest(&mut node);
-        is_refused && !node.store.has_room_for_copy(WAITS, batch.len())
+        is_refused && !node.store.has_capacity_as_follower(WAITS, batch.len())
     });
     assert!(is_full, "nothing of it can be settled");
     let end = node.store.partition(WAITS).unwrap().end();
@@ -300,12 +300,12 @@ fn nobody_waits_for_long_for_a_majority_where_the_disk_has_no_room() {
     assert_eq!(outcome, ProduceOutcome::Waiting);
     node.pass(1);
     node.rest(3);
-    assert_eq!((node.store.is_log_held_up(), node.timed_out), (true, 0));
+    assert_eq!((node.store.is_log_stalled(), node.timed_out), (true, 0));
     node.rest(3);
     assert_eq!(node.timed_out, 1);
     node.disk.bytes_max = usize::MAX;
     node.rest(5);
-    node.store.commit_on(WAITS, Offset(1), Offset(1));
+    node.store.commit_as_leader(WAITS, Offset(1), Offset(1));
     assert_eq!(node.store.partition(WAITS).unwrap().high_watermark(), Offset(1), "it is stored");
     assert!(node.store.poll_completion().is_none(), "each is answered once");
 }

@@ -72,7 +72,7 @@ fn what_could_not_be_inspected_is_inspected_later() {
     node.rest(1);
     let refused = node.store.counters().inspections_unavailable;
     assert!((1..=2).contains(&refused), "it is not asked for all the time: {refused}");
-    assert!(node.store.is_upkeep_held_up());
+    assert!(node.store.is_upkeep_stalled());
     node.rest(600);
     let refused = node.store.counters().inspections_unavailable;
     assert!((3..=8).contains(&refused), "less and less often: {refused}");
@@ -84,7 +84,7 @@ fn what_could_not_be_inspected_is_inspected_later() {
     let index_of = |base| ringmain_wal::names::index_file_name(id, base);
     assert!(extents.len() > 10 && sealed.all(|extent| node.disk.read(&index_of(extent.base)).is_some()));
     assert_eq!(node.faults, []);
-    assert!(!node.store.is_upkeep_held_up());
+    assert!(!node.store.is_upkeep_stalled());
 }
 
 #[test]

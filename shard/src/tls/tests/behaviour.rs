@@ -9,7 +9,7 @@ use super::ring::Ring;
 use super::{Certificates, Dice, version};
 use crate::event::Listener;
 use crate::host::Host;
-use crate::tls::handshakes::ARRIVES_WITHIN;
+use crate::tls::handshakes::TLS_HANDSHAKE_TIMEOUT;
 
 /// A client that speaks through a ring.
 pub(super) struct Client {
@@ -169,7 +169,7 @@ fn an_end_or_nonsense_at_any_moment_ends_one_connection_and_gives_all_memory_bac
             }
         }
         while ring.turn() {}
-        ring.now.mono = ring.now.mono + ARRIVES_WITHIN;
+        ring.now.mono = ring.now.mono + TLS_HANDSHAKE_TIMEOUT;
         while ring.turn() {}
         assert!(ring.is_closed, "{seed}");
         let (accepted, closed) = (ring.inner().accepted.len(), ring.inner().closed.len());
@@ -186,8 +186,8 @@ fn who_says_nothing_or_half_a_hello_is_closed_after_a_while() {
         ring.to_host.extend(hello);
         while ring.turn() {}
         let deadline = ring.host.deadline();
-        assert_eq!(deadline, Some(ring.now.mono + ARRIVES_WITHIN));
-        ring.now.mono = ring.now.mono + (ARRIVES_WITHIN - Duration::from_nanos(1));
+        assert_eq!(deadline, Some(ring.now.mono + TLS_HANDSHAKE_TIMEOUT));
+        ring.now.mono = ring.now.mono + (TLS_HANDSHAKE_TIMEOUT - Duration::from_nanos(1));
         while ring.turn() {}
         assert!(!ring.is_closed);
         ring.now.mono = ring.now.mono + Duration::from_nanos(1);
@@ -201,16 +201,16 @@ mod dialling {
     use rustls::version::TLS13;
 
     use super::*;
-    use crate::computation::Uncomputed;
+    use crate::computation::ComputationError;
     use crate::effect::{DialToken, Effect, Effects};
     use crate::event::{DialError, Event};
     use crate::tls::tests::frames::Frames;
     use crate::tls::{NodesConfig, TlsConfig, TlsHost};
 
     /// A host that dials.
-    fn host(certificates: &Certificates, or_plainly: bool) -> TlsHost<Frames> {
+    fn host(certificates: &Certificates, allows_plaintext: bool) -> TlsHost<Frames> {
         let (server, client) = (certificates.accepting(), certificates.dialling(&TLS13));
-        let nodes = Some(NodesConfig { server, client, or_plainly });
+        let nodes = Some(NodesConfig { server, client, allows_plaintext });
         TlsHost::new(Frames::default(), TlsConfig { nodes, ..certificates.layer() })
     }
 
@@ -226,8 +226,8 @@ mod dialling {
     }
 
     /// A host has dialled, and somebody has answered the telephone.
-    fn connected(certificates: &Certificates, or_plainly: bool) -> Ring {
-        let (mut ring, event) = dialled(host(certificates, or_plainly), 0);
+    fn connected(certificates: &Certificates, allows_plaintext: bool) -> Ring {
+        let (mut ring, event) = dialled(host(certificates, allows_plaintext), 0);
         ring.tell(event);
         ring
     }
@@ -249,14 +249,14 @@ mod dialling {
 
     #[test]
     fn a_node_without_tls_is_dialled_again_where_that_may_be() {
-        for (answer, or_plainly) in [("", true), ("RM", true), ("", false)] {
-            let mut ring = connected(&Certificates::make(), or_plainly);
+        for (answer, allows_plaintext) in [("", true), ("RM", true), ("", false)] {
+            let mut ring = connected(&Certificates::make(), allows_plaintext);
             ring.to_host.extend(answer.as_bytes());
             ring.has_ended = true;
             while ring.turn() {}
             assert!(ring.is_closed);
             let again = ring.others.pop();
-            if or_plainly {
+            if allows_plaintext {
                 let Some(Effect::Connect { dial, .. }) = again else { panic!("{again:?}") };
                 ring = Ring::with(ring.host, 1);
                 ring.id.generation = 1;
@@ -296,7 +296,7 @@ mod dialling {
         let mut effects = Effects::new();
         ring.host.handle(ring.now, event, &mut effects);
         let [Effect::Compute { token, .. }] = effects[..] else { panic!("{effects:?}") };
-        ring.tell(Event::Computed { token, result: Err(Uncomputed::Busy) });
+        ring.tell(Event::Computed { token, result: Err(ComputationError::Busy) });
         while ring.turn() {}
         assert!(ring.is_closed && ring.others.is_empty());
         assert!(matches!(ring.inner().failed[..], [DialError::Insecure(_)]), "{:?}", ring.inner().failed);

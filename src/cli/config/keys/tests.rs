@@ -20,8 +20,11 @@ fn the_documentation_has_a_row_for_every_setting() {
     for Key { name, flag, default, .. } in KEYS {
         let row = page.lines().find(|line| line.starts_with(&format!("| `{name}` | `{flag}` |")));
         let default = if default.is_empty() { "none".to_owned() } else { format!("`{default}`") };
-        let is_told = row.is_some_and(|row| row.contains(&format!("| {default} |")));
-        assert!(is_told, "docs/configuration.md has no row for {name} with {flag} and {default}: {row:?}");
+        let is_reported = row.is_some_and(|row| row.contains(&format!("| {default} |")));
+        assert!(
+            is_reported,
+            "docs/configuration.md has no row for {name} with {flag} and {default}: {row:?}"
+        );
     }
 }
 
@@ -31,7 +34,7 @@ fn variables_have_two_underscores_between_section_and_name() {
 }
 
 #[test]
-fn a_typo_is_answered_with_what_may_be_meant() {
+fn mistyped_setting_gets_a_suggestion() {
     let names = || KEYS.iter().map(|key| key.name.to_owned());
     assert_eq!(nearest("storage.logsize", names()).as_deref(), Some("storage.log_size"));
     assert_eq!(nearest("weather", names()), None);

@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 use super::contents::Contents;
 
 /// The maximum number of concurrent requests about topics or groups.
-const QUESTIONS_MAX: usize = 32;
+const CONCURRENT_QUERIES_MAX: usize = 32;
 /// A request that others are queued behind gets the timeout divided by this number.
 const TURNS: u32 = 5;
 /// The maximum number of missing items that are listed by name for one reason.
@@ -95,7 +95,7 @@ async fn topics(client: &Client, patience: Duration) -> Contents {
         let of_partitions = topic.partitions.iter().map(|partition| {
             let found =
                 ends.get(name).and_then(|ends| ends.get(&PartitionId::new(topic.id, partition.index)));
-            (partition.index, found.map(|ends| (ends.start, ends.stored_end)).ok_or_else(untold))
+            (partition.index, found.map(|ends| (ends.start, ends.stored_end)).ok_or_else(from_failover_error))
         });
         let mut document = TopicDocument::new(topic, &of_partitions.collect::<Ends>());
         if let Some(replicas) = replicas.get(name) {
@@ -149,7 +149,7 @@ where
     let (mut results, mut in_flight) = (Answers::new(), JoinSet::new());
     let count = queries.len();
     for (position, (name, query)) in queries.into_iter().enumerate() {
-        if in_flight.len() >= QUESTIONS_MAX {
+        if in_flight.len() >= CONCURRENT_QUERIES_MAX {
             results.extend(in_flight.join_next().await.and_then(Result::ok));
         }
         let left = patience.saturating_sub(instant().saturating_duration_since(began));
@@ -165,7 +165,7 @@ where
 
 /// Returns the timeout of the next request, given the number remaining. The last requests block no others, so they get all the time left.
 fn time_for(queries: usize, left: Duration, patience: Duration) -> Duration {
-    if queries > QUESTIONS_MAX { left.min(patience / TURNS) } else { left }
+    if queries > CONCURRENT_QUERIES_MAX { left.min(patience / TURNS) } else { left }
 }
 
 async fn within<T>(
@@ -180,7 +180,7 @@ fn no_response() -> ClientError {
 }
 
 /// Returns the error for a partition whose offsets are unknown.
-fn untold() -> ClientError {
+fn from_failover_error() -> ClientError {
     ClientError::Refused { code: ErrorCode::TimedOut, message: "no leader has reported them".to_owned() }
 }
 

@@ -8,7 +8,7 @@ use ringmain_wire::plural::size;
 use serde::Serialize;
 
 /// The privacy notice for users who share a bundle.
-const PROMISE: &str = "\
+const PRIVACY_NOTICE: &str = "\
 Not in it: records, their keys and headers, passwords, keys of certificates, logs.
 In it: names of topics, groups, transactions, users and clients, addresses, paths.
 ";
@@ -78,7 +78,7 @@ impl Contents {
             let line = format!("{what}: {why}").replace(char::is_control, "\u{fffd}");
             writeln!(text, "  {line}").expect("a string takes everything");
         }
-        format!("{text}\n{PROMISE}")
+        format!("{text}\n{PRIVACY_NOTICE}")
     }
 }
 
@@ -90,7 +90,10 @@ mod tests {
     fn the_list_names_what_is_there_and_why_the_rest_is_not() {
         let mut contents = Contents::default();
         contents.add("a.json", "a number", Ok(7));
-        assert_eq!(contents.render(), format!("FILE    SIZE  HOLDS\na.json   2 B  a number\n\n{PROMISE}"));
+        assert_eq!(
+            contents.render(),
+            format!("FILE    SIZE  HOLDS\na.json   2 B  a number\n\n{PRIVACY_NOTICE}")
+        );
         let refused = Failure::failed("not_permitted", "not for \u{1b}ann").hint("ask bob");
         contents.add("b.json", "another", Err::<u8, _>(refused));
         assert!(contents.render().contains("\nMissing:\n  b.json: not for \u{fffd}ann; ask bob\n"));

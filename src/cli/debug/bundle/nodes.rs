@@ -47,7 +47,7 @@ pub(super) async fn gather(
         let why = "it may be a login, and was not used; give HOST:PORT alone, and log in with --user";
         contents.lack("what stands before the @ in --broker", why);
     }
-    let named = without_login(brokers)
+    let named = strip_credentials(brokers)
         .split(',')
         .map(|address| (format!("the node at {address}"), address.to_owned()));
     let mut visits = visit_all(contents, named.collect(), security, patience).await;
@@ -56,7 +56,7 @@ pub(super) async fn gather(
     let known = visits.iter().flat_map(|(_, visit)| &visit.others);
     let others: BTreeMap<NodeId, String> = known
         .filter(|(node, _)| !responded.contains(node))
-        .map(|(node, at)| (*node, without_login(&at.to_string()).to_owned()))
+        .map(|(node, at)| (*node, strip_credentials(&at.to_string()).to_owned()))
         .collect();
     let members = visits.iter().flat_map(|(_, visit)| &visit.cluster).flat_map(|cluster| &cluster.nodes);
     let members: BTreeSet<NodeId> = members.map(|member| member.node).collect();
@@ -83,7 +83,7 @@ pub(super) async fn gather(
 
 /// Strips everything up to the last `@`, even in a list, because a password may contain commas. Credentials that never reach the client
 /// cannot appear in its errors.
-fn without_login(addresses: &str) -> &str {
+fn strip_credentials(addresses: &str) -> &str {
     addresses.rsplit_once('@').map_or(addresses, |(_, rest)| rest)
 }
 
@@ -221,7 +221,7 @@ mod tests {
     #[test]
     fn nothing_before_an_at_sign_is_kept() {
         for given in ["a:1,b:2", "ann:secret@a:1,b:2", "ann:12,se@cret@a:1,b:2"] {
-            assert_eq!(without_login(given), "a:1,b:2");
+            assert_eq!(strip_credentials(given), "a:1,b:2");
         }
     }
 }

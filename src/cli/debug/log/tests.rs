@@ -99,7 +99,7 @@ fn every_group_is_printed_with_its_entries_and_zeroes_are_no_damage() {
 }
 
 #[test]
-fn what_a_file_held_before_it_was_used_again_is_no_damage() {
+fn stale_contents_of_a_recycled_file_are_not_damage() {
     let (bytes, starts) = log_file();
     let mut used_again = bytes.clone();
     let header = GroupHeader::decode(&bytes[starts[1]..], SALT).unwrap();
@@ -117,7 +117,7 @@ fn what_a_file_held_before_it_was_used_again_is_no_damage() {
 }
 
 #[test]
-fn programs_get_an_object_a_line() {
+fn json_output_has_one_object_per_line() {
     let (bytes, _) = log_file();
     let (lines, _) = printed(&bytes, Format::Json);
     assert_eq!(lines.len(), 4);

@@ -62,7 +62,7 @@ pub(super) fn place(
 ///
 /// # Errors
 /// Returns an error if the range has been deleted in all of them.
-pub(super) fn judge_gone(
+pub(super) fn check_deleted_range(
     topic: &str,
     partitions: usize,
     gone: &[(PartitionIndex, Offset)],
@@ -131,10 +131,10 @@ mod tests {
     #[test]
     fn a_range_that_is_gone_is_a_failure_unless_other_partitions_have_some_of_it() {
         let gone = [(PartitionIndex(1), Offset(100)), (PartitionIndex(2), Offset(7))];
-        assert_eq!(judge_gone("t", 3, &[]), Ok(None));
+        assert_eq!(check_deleted_range("t", 3, &[]), Ok(None));
         let note = "t/1 starts at offset 100: what was asked for is gone";
-        assert_eq!(judge_gone("t", 2, &gone[..1]), Ok(Some(note.to_owned())));
-        let failure = judge_gone("t", 2, &gone).unwrap_err();
+        assert_eq!(check_deleted_range("t", 2, &gone[..1]), Ok(Some(note.to_owned())));
+        let failure = check_deleted_range("t", 2, &gone).unwrap_err();
         assert!(format!("{failure:?}").contains("t/1 starts at offset 100"), "{failure:?}");
     }
 

@@ -17,11 +17,11 @@ use crate::clock::instant;
 use crate::common::Format;
 use crate::failure::{Failure, note};
 use crate::output::stdout_closed;
-use crate::session::{Interrupts, TIMEOUT_DEFAULT, telling_of_silence, with_client};
+use crate::session::{Interrupts, TIMEOUT_DEFAULT, reporting_silence, with_client};
 use crate::topic::unknown::explain;
 
 /// The interval between checks whether the end offsets have been reached.
-const LOOKED_AT_EVERY: Duration = Duration::from_millis(200);
+const POLLED_EVERY: Duration = Duration::from_millis(200);
 /// The time after which a missing assignment is reported. A group normally assigns partitions within seconds.
 const ASSIGNED_WITHIN: Duration = Duration::from_secs(10);
 /// How long an interrupted command waits for the printed records to be committed.
@@ -82,7 +82,7 @@ pub(super) fn run(
                 left_within = left_within.min(INTERRUPTED_AT_MOST);
                 Ok(())
             }
-            ended = telling_of_silence(&client, format, reading.print_all(&mut member, &mut printer)) => ended,
+            ended = reporting_silence(&client, format, reading.print_all(&mut member, &mut printer)) => ended,
         };
         // Records that were not printed are not committed, so other members receive them again.
         let ended = ended.and(printer.flush());
@@ -120,7 +120,7 @@ impl Reading<'_> {
         while self.remaining > 0 && !self.is_done(member) {
             let record = tokio::select! {
                 biased;
-                record = timeout(LOOKED_AT_EVERY, member.next_record()) => record,
+                record = timeout(POLLED_EVERY, member.next_record()) => record,
                 () = stdout_closed() => return Err(Failure::StdoutClosed),
             };
             // No record arrived for a while, possibly because there are no more.
@@ -174,7 +174,7 @@ impl Reading<'_> {
 #[derive(Default)]
 struct Outside {
     since: Option<Instant>,
-    is_told: bool,
+    is_reported: bool,
 }
 
 impl Outside {
@@ -185,8 +185,8 @@ impl Outside {
             return false;
         }
         let since = *self.since.get_or_insert(now);
-        let is_due = !self.is_told && now.saturating_duration_since(since) >= ASSIGNED_WITHIN;
-        self.is_told |= is_due;
+        let is_due = !self.is_reported && now.saturating_duration_since(since) >= ASSIGNED_WITHIN;
+        self.is_reported |= is_due;
         is_due
     }
 }

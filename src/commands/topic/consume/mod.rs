@@ -19,7 +19,7 @@ use ringmain_wire::ids::{Offset, PartitionIndex};
 use ringmain_wire::native::errors::ErrorCode;
 
 pub(crate) use self::arguments::ConsumeArguments;
-use self::bounds::{Bounds, judge_gone, log_starts_above, place};
+use self::bounds::{Bounds, check_deleted_range, log_starts_above, place};
 use self::lookup::Lookup;
 pub(crate) use self::position::From;
 use ringmain_wire::plural::counted;
@@ -31,7 +31,7 @@ use crate::clock::instant;
 use crate::common::Format;
 use crate::failure::{Failure, note};
 use crate::output::{PROGRESS_EVERY, Progress, bar, stdout_closed};
-use crate::session::{ANSWERS_WITHIN, Interrupts, TIMEOUT_DEFAULT, answers, telling_of_silence, with_client};
+use crate::session::{ANSWERS_WITHIN, Interrupts, TIMEOUT_DEFAULT, answers, reporting_silence, with_client};
 
 /// How long the broker holds a fetch while there are no records.
 const FETCH_WAIT_MAX: Duration = Duration::from_millis(500);
@@ -63,7 +63,7 @@ pub(super) fn run(arguments: &ConsumeArguments, format: Format) -> Result<(), Fa
         let ended = tokio::select! {
             biased;
             () = interrupts.next() => Ok(()),
-            ended = telling_of_silence(&client, format, read) => ended,
+            ended = reporting_silence(&client, format, read) => ended,
         };
         // Flush after a failure too, so that the earlier records are shown.
         let flushed = printer.flush();
@@ -144,7 +144,7 @@ impl Reading {
             }
             open.insert(partition, range);
         }
-        if let Some(message) = judge_gone(&arguments.topic, open.len(), &gone)? {
+        if let Some(message) = check_deleted_range(&arguments.topic, open.len(), &gone)? {
             note(format, "records_gone", &message);
         }
         // It is possible to wait for an end offset in the future.

@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_and_carriage_returns_are_told_once() {
+    fn byte_order_mark_and_carriage_returns_are_reported_once() {
         let mut encoding = Encoding::new(false);
         // Bytes that are no text have a carriage return somewhere.
         assert_eq!(said(&mut encoding, &[b"a", b"\xef\xbb\xbfb", b"c\r"]), [false; 3]);
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn text_of_two_bytes_a_letter_is_refused_by_name() {
+    fn utf_16_text_is_refused_by_name() {
         for first in [b"\xff\xfea\0".as_slice(), b"\xfe\xff\0a"] {
             let failure = Encoding::new(false).look(first).unwrap_err();
             assert!(format!("{failure:?}").contains("UTF-16"), "{failure:?}");

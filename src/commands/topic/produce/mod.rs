@@ -39,7 +39,7 @@ use crate::clock;
 use crate::common::Format;
 use crate::failure::{Failure, note};
 use crate::output::{PROGRESS_EVERY, Progress, bar, stdout_closed};
-use crate::session::{Interrupts, telling_of_silence, with_client};
+use crate::session::{Interrupts, reporting_silence, with_client};
 
 /// The default delivery timeout of a record, including retries across broker restarts.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(120);
@@ -50,7 +50,7 @@ const LINGER: Duration = Duration::from_millis(5);
 /// The largest record, and so the longest line.
 const RECORD_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// The number of lines checked for JSON records that would be sent as plain values. A number or a comment may precede them.
-const GUESSES: u32 = 1_000;
+const JSON_DETECTION_LINES: u32 = 1_000;
 /// The longest line that may be an exported record. Some characters take six bytes in JSON, and each header adds field names.
 const EXPORTED_BYTES_MAX: usize = 8 * RECORD_BYTES_MAX;
 /// The memory limit for in-flight records.
@@ -88,7 +88,7 @@ pub(super) fn run(arguments: &ProduceArguments, format: Format) -> Result<(), Fa
             rules: &rules,
             headers: &headers,
             lines: arguments.lines(),
-            guesses_left: if arguments.lines() == Lines::Unseen { GUESSES } else { 0 },
+            guesses_left: if arguments.lines() == Lines::Unseen { JSON_DETECTION_LINES } else { 0 },
             line: 0,
             encoding: Encoding::new(arguments.has_delimiter()),
             outstanding: Outstanding::new(),
@@ -120,7 +120,7 @@ pub(super) fn run(arguments: &ProduceArguments, format: Format) -> Result<(), Fa
                 None => production.settle(ending).await,
             }
         };
-        telling_of_silence(&client, format, work).await
+        reporting_silence(&client, format, work).await
     })
 }
 
@@ -239,7 +239,7 @@ impl Production<'_> {
     async fn take(&mut self, line: &[u8]) -> Result<(), Ending> {
         self.line += 1;
         if self.lines == Lines::Unseen {
-            self.lines = self.judge_first(line);
+            self.lines = self.detect_line_format(line);
         }
         let record = match self.lines {
             Lines::Exported if line.trim_ascii().is_empty() => return Ok(()),
@@ -273,7 +273,7 @@ impl Production<'_> {
     }
 
     /// Determines the input format from the first line.
-    fn judge_first(&self, line: &[u8]) -> Lines {
+    fn detect_line_format(&self, line: &[u8]) -> Lines {
         let is_exported = self.format == Format::Json && ImportedRecord::parse(line).is_ok();
         if is_exported { Lines::Exported } else { Lines::Plain }
     }

@@ -113,7 +113,7 @@ mod tests {
 
     /// Every text of up to six letters, cut into three pieces in every way.
     #[test]
-    fn pieces_make_no_difference() {
+    fn chunk_boundaries_make_no_difference() {
         for length in 0..=6 {
             for number in 0..3usize.pow(length) {
                 let text: Vec<u8> = (0..length).map(|place| b"a|;"[number / 3usize.pow(place) % 3]).collect();

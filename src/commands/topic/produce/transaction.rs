@@ -12,7 +12,7 @@ use crate::failure::Failure;
 pub(super) const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
 /// How long to wait for a signal before committing. Ctrl-C also ends the process that writes the input, and the end of input may be noticed
 /// first.
-const SIGNAL_HEARD_WITHIN: Duration = Duration::from_millis(5);
+const SIGNAL_GRACE_PERIOD: Duration = Duration::from_millis(5);
 
 impl Production<'_> {
     /// Sends one record of `bytes` bytes in the transaction.
@@ -43,7 +43,7 @@ impl Production<'_> {
     ) -> Result<(), Failure> {
         if matches!(ending, Ending::InputDone) {
             let stored =
-                async { tokio::join!(transaction.flush(), tokio::time::sleep(SIGNAL_HEARD_WITHIN)).0 };
+                async { tokio::join!(transaction.flush(), tokio::time::sleep(SIGNAL_GRACE_PERIOD)).0 };
             ending = tokio::select! {
                 biased;
                 () = self.interrupts.next() => Ending::Interrupted,

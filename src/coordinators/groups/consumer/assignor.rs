@@ -18,7 +18,7 @@ use crate::groups::allowance::Allowance;
 /// The number of partitions or topics processed between checks of the allowance.
 const PIECE: usize = 128;
 /// The number of partitions or topics whose processing counts as one step.
-const PIECES_A_STEP: usize = 8;
+const ITEMS_PER_STEP: usize = 8;
 
 /// An assignment strategy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -171,7 +171,7 @@ impl Assigning {
             kinds.push(kind);
             last = Some(name.clone());
         }
-        left.spend(PIECE / PIECES_A_STEP);
+        left.spend(PIECE / ITEMS_PER_STEP);
         match last {
             Some(last) => Step::Gather { kind, after: Some(last) },
             None => Step::Gather { kind: kind + 1, after: None },
@@ -196,7 +196,7 @@ impl Assigning {
             let first = self.topics.last().map_or(0, |last| last.first + last.partitions as usize);
             self.topics.push(Topic { id, partitions, first, class });
         }
-        left.spend(PIECE / PIECES_A_STEP);
+        left.spend(PIECE / ITEMS_PER_STEP);
         Step::Number(classes)
     }
 
@@ -230,7 +230,7 @@ impl Assigning {
                 }
             }
         }
-        left.spend(PIECE / PIECES_A_STEP);
+        left.spend(PIECE / ITEMS_PER_STEP);
         if last.is_some() {
             return Step::Keep { reader, after: last };
         }
@@ -247,7 +247,7 @@ impl Assigning {
             return Step::Give { order, topic: 0, index: 0 };
         };
         let Topic { partitions, first, .. } = self.topics[position];
-        left.spend(PIECE / PIECES_A_STEP);
+        left.spend(PIECE / ITEMS_PER_STEP);
         let end = partitions.min(index + PIECE as u32);
         for index in index..end {
             let number = first + index as usize;
@@ -284,7 +284,7 @@ impl Assigning {
                 }
                 has_moved = false;
                 givers = self.givers();
-                left.spend(self.readers.len() / PIECES_A_STEP);
+                left.spend(self.readers.len() / ITEMS_PER_STEP);
                 continue;
             };
             let Some((class, to)) = self.surplus(from, left) else { continue };
@@ -304,7 +304,7 @@ impl Assigning {
     fn divide(&mut self, class: usize, topic: usize, readers: Vec<usize>, left: &mut Allowance) -> Step {
         let Some(of) = self.classes.get(class) else { return Step::Collect { reader: 0 } };
         let Some(&position) = of.topics.get(topic) else {
-            left.spend(self.readers.len() / PIECES_A_STEP);
+            left.spend(self.readers.len() / ITEMS_PER_STEP);
             return Step::Divide { class: class + 1, topic: 0, readers: self.readers_of(class + 1) };
         };
         let Topic { partitions, first, .. } = self.topics[position];
@@ -314,7 +314,7 @@ impl Assigning {
             let assignment = (begin(position)..begin(position + 1)).map(|index| first + index as usize);
             self.shares[reader].by_class.entry(class).or_default().extend(assignment);
         }
-        left.spend(1 + partitions as usize / PIECES_A_STEP);
+        left.spend(1 + partitions as usize / ITEMS_PER_STEP);
         Step::Divide { class, topic: topic + 1, readers }
     }
 
@@ -322,7 +322,7 @@ impl Assigning {
         let mut numbers: Vec<usize> =
             core::mem::take(&mut self.shares[reader]).by_class.into_values().flatten().collect();
         numbers.sort_unstable();
-        left.spend(1 + numbers.len() / PIECES_A_STEP);
+        left.spend(1 + numbers.len() / ITEMS_PER_STEP);
         let mut topic = 0;
         let partitions = numbers.into_iter().map(|number| {
             let is_in = |topic: &Topic| number < topic.first + topic.partitions as usize;
@@ -352,7 +352,7 @@ impl Assigning {
     /// Returns the partition count and index of the least loaded reader of a class. The cost grows with the number of kinds in the class.
     fn least(&self, class: usize, left: &mut Allowance) -> Option<(usize, usize)> {
         let kinds = self.classes[class].kinds.iter();
-        left.spend(1 + kinds.len() / PIECES_A_STEP);
+        left.spend(1 + kinds.len() / ITEMS_PER_STEP);
         kinds.filter_map(|&kind| self.loads[kind].first().copied()).min()
     }
 

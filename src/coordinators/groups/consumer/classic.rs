@@ -242,7 +242,7 @@ impl ConsumerGroup {
     }
 
     /// Handles a classic member's heartbeat. Tells it to rejoin if that brings it closer to its target.
-    pub(in crate::groups) fn hear_classic(
+    pub(in crate::groups) fn handle_classic_heartbeat(
         &mut self,
         cx: &mut Context<'_>,
         from: &Caller,

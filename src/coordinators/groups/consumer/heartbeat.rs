@@ -70,7 +70,7 @@ impl ConsumerGroup {
         let is_full = beat.rebalance_timeout.is_some()
             && (beat.topics.is_some() || beat.pattern.is_some())
             && beat.partitions.is_some();
-        let tells_all = is_full || beat.epoch == JOINS;
+        let sends_full_assignment = is_full || beat.epoch == JOINS;
         let reported = beat.partitions.clone();
         let member = self.members.get_mut(&id).expect("it was recognized");
         let assigned_before = member.assigned.clone();
@@ -91,7 +91,7 @@ impl ConsumerGroup {
             self.rebalance(cx.now, &id, Cause::Changed);
         }
         self.hear(cx, &id);
-        Ok(Beat { waiter, member: id, tells_all, reported, assigned_before })
+        Ok(Beat { waiter, member: id, sends_full_assignment, reported, assigned_before })
     }
 
     /// Identifies the member that sent a heartbeat and returns whether it is new.

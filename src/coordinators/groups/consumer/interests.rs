@@ -10,7 +10,7 @@ use regex_lite::Regex;
 use ringmain_access::permissions::Caller;
 
 use super::Subscriber;
-use super::pattern::compile_taken;
+use super::pattern::compile_accepted;
 use crate::groups::allowance::Allowance;
 use crate::groups::{Name, TopicShape, Topics};
 
@@ -20,7 +20,7 @@ pub(super) type Reads = BTreeMap<Name, TopicShape>;
 /// The number of topic names fetched at a time.
 const NAMES_AT_ONCE: usize = 64;
 /// Matching a pattern costs one more step for each this many bytes of it.
-const PATTERN_BYTES_A_STEP: usize = 32;
+const PATTERN_BYTES_PER_STEP: usize = 32;
 
 /// Identifies an interest within its group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -95,7 +95,7 @@ impl Interests {
                 self.last.0 += 1;
                 let subscription = Arc::new(subscription);
                 // A pattern that does not compile was either rejected earlier or comes from another version's log.
-                let pattern = about.pattern.as_deref().and_then(compile_taken);
+                let pattern = about.pattern.as_deref().and_then(compile_accepted);
                 self.ids.insert(subscription.clone(), self.last);
                 self.new.insert(self.last, Progress::Named(None));
                 let address = about.client_host.trim_start_matches('/').parse().ok();
@@ -214,7 +214,9 @@ impl Interests {
     /// Updates whether an interest matches a topic, which must also exist.
     fn look_at(&mut self, id: InterestId, topic: &str, topics: &dyn Topics, left: &mut Allowance) {
         let Some(interest) = self.known.get_mut(&id) else { return };
-        left.spend(1 + interest.subscription.pattern.as_ref().map_or(0, String::len) / PATTERN_BYTES_A_STEP);
+        left.spend(
+            1 + interest.subscription.pattern.as_ref().map_or(0, String::len) / PATTERN_BYTES_PER_STEP,
+        );
         let shape = if interest.means(topic, topics) { topics.find(topic) } else { None };
         let before = interest.reads.get(topic).copied();
         if shape == before {
@@ -339,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn topics_are_looked_at_once_in_pieces_and_then_as_they_change() {
+    fn topics_are_scanned_once_in_chunks_and_then_on_change() {
         let mut there = There((0..500).map(|number| (format!("orders-{number:03}"), shape(1))).collect());
         there.0.insert("bills".into(), shape(2));
         let mut interests = Interests::default();
@@ -376,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_means_only_what_its_user_may_know_of() {
+    fn pattern_matches_only_topics_visible_to_its_user() {
         let there = There((0..10).map(|number| (format!("orders-{number:03}"), shape(1))).collect());
         let mut interests = Interests::default();
         let of = |user: &str| Subscriber {

@@ -171,8 +171,8 @@ impl ConsumerGroup {
     /// Returns the subscribed topics, or `None` while the members' patterns are unresolved.
     pub(super) fn topics(&self) -> Option<BTreeSet<&str>> {
         let topics = self.interests.topics().map(|(topic, _)| &**topic);
-        let is_told = self.interests.is_known() || !self.interests.has_patterns();
-        is_told.then(|| topics.chain(self.interests.named().map(String::as_str)).collect())
+        let is_reported = self.interests.is_known() || !self.interests.has_patterns();
+        is_reported.then(|| topics.chain(self.interests.named().map(String::as_str)).collect())
     }
 
     /// Returns whether any member subscribes to a topic, or will once the topic has been examined.

@@ -22,7 +22,7 @@ pub(super) fn compile(pattern: &str) -> Result<Option<Regex>, GroupError> {
 
 /// Compiles a pattern that was already accepted. Earlier versions accepted complex patterns of any size, and their members must keep
 /// working.
-pub(super) fn compile_taken(pattern: &str) -> Option<Regex> {
+pub(super) fn compile_accepted(pattern: &str) -> Option<Regex> {
     compile_within(&unquote(pattern), PROGRAM_BYTES_MAX).ok().flatten()
 }
 
@@ -96,7 +96,7 @@ mod tests {
         for slow in [names(".*.*"), ".*".repeat(2_000), "(?:a?){2000}".to_owned()] {
             assert_eq!(compile(&slow).err(), Some(GroupError::InvalidPattern));
         }
-        let taken = compile_taken(&names(".*.*"));
+        let taken = compile_accepted(&names(".*.*"));
         assert!(taken.is_some_and(|pattern| pattern.is_match("team-7+eu")), "of an earlier version");
     }
 }

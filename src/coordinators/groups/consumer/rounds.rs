@@ -42,7 +42,7 @@ pub(in crate::groups) enum Next {
     AtOnce,
     At(Mono),
     /// On the next heartbeat.
-    WhenHeard,
+    OnNextHeartbeat,
 }
 
 /// The parts of a heartbeat that its response depends on.
@@ -51,7 +51,7 @@ pub(super) struct Beat {
     pub(super) waiter: Waiter,
     pub(super) member: Name,
     /// The response includes the assignment even if it is unchanged.
-    pub(super) tells_all: bool,
+    pub(super) sends_full_assignment: bool,
     /// The partitions that the member reports as owned, if it does.
     pub(super) reported: Option<Partitions>,
     pub(super) assigned_before: Partitions,
@@ -103,7 +103,7 @@ impl ConsumerGroup {
 
     /// Returns the result of an applied heartbeat if nothing has changed, and otherwise queues it.
     pub(super) fn respond_or_wait(&mut self, cx: &mut Context<'_>, beat: Beat) -> Option<Heard> {
-        self.hear_of_topics(cx.topic_log);
+        self.apply_topic_changes(cx.topic_log);
         let is_known = self.rounds.has_looked && self.interests.is_known() && self.epoch == self.target_epoch;
         if is_known && !self.has_work() {
             return Some(self.conclude(cx, beat));
@@ -129,9 +129,9 @@ impl ConsumerGroup {
                     self.end_round(cx, targets);
                 }
             } else if self.rounds.waiting.is_empty() {
-                return Next::WhenHeard;
+                return Next::OnNextHeartbeat;
             } else {
-                self.hear_of_topics(cx.topic_log);
+                self.apply_topic_changes(cx.topic_log);
                 if !self.interests.look(topics, left) {
                     break;
                 }
@@ -146,7 +146,7 @@ impl ConsumerGroup {
                 }
             }
         }
-        if self.has_work() { Next::AtOnce } else { Next::WhenHeard }
+        if self.has_work() { Next::AtOnce } else { Next::OnNextHeartbeat }
     }
 
     /// Fails all waiting heartbeats with `error`.
@@ -159,7 +159,7 @@ impl ConsumerGroup {
         }
     }
 
-    fn hear_of_topics(&mut self, log: &TopicLog) {
+    fn apply_topic_changes(&mut self, log: &TopicLog) {
         match self.rounds.changes.map(|seen| log.since(seen)) {
             Some(Some(names)) => names.for_each(|name| self.interests.handle_topic(name)),
             // Let a scan in progress finish first, or a series of changes would stall all members.
@@ -224,7 +224,7 @@ impl ConsumerGroup {
 
     /// Advances a member towards its target and returns its response.
     fn conclude(&mut self, cx: &mut Context<'_>, beat: Beat) -> Heard {
-        let Beat { waiter, member: id, tells_all, reported, assigned_before } = beat;
+        let Beat { waiter, member: id, sends_full_assignment, reported, assigned_before } = beat;
         if self.members.get(&id).is_none_or(|member| member.epoch == AWAY) {
             return (waiter, Err(GroupError::UnknownMember));
         }
@@ -234,7 +234,7 @@ impl ConsumerGroup {
             self.await_sync(cx, &id);
         }
         let member = &self.members[&id];
-        let includes_assignment = tells_all || member.assigned != assigned_before;
+        let includes_assignment = sends_full_assignment || member.assigned != assigned_before;
         let heard = ConsumerHeard {
             epoch: member.epoch,
             heartbeat_every: cx.settings.consumer_times(self.own_times).0,

@@ -16,7 +16,7 @@ use crate::groups::{
 };
 
 /// How long a new member's request may wait. The member does not know its id, so it cannot send heartbeats; if it is alive, it retries.
-const NEWCOMER_WAITS_AT_MOST: Duration = Duration::from_secs(5 * 60);
+const NEW_MEMBER_JOIN_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
 impl Membership {
     /// Handles a join request. The response is sent when the next generation begins, or immediately if there is nothing to wait for.
@@ -39,7 +39,7 @@ impl Membership {
         ticket: Ticket,
         join: JoinGroup,
     ) -> Result<(), GroupError> {
-        if !self.has_place_for(&join, cx.settings.members_max) {
+        if !self.has_capacity_for_join(&join, cx.settings.members_max) {
             return Err(GroupError::Full);
         }
         if !self.supports(&join) {
@@ -91,7 +91,7 @@ impl Membership {
         let reason = join.reason.clone();
         self.insert(id.clone(), Member::new(cx.now.mono, join));
         self.wait(cx, &id, Waiting::Join(ticket));
-        cx.out.timers.set(self.session(&id), cx.now.mono + NEWCOMER_WAITS_AT_MOST);
+        cx.out.timers.set(self.session(&id), cx.now.mono + NEW_MEMBER_JOIN_TIMEOUT);
         if let Phase::Joining { first_until: Some(latest) } = self.phase {
             let quiet_from = cx.now.mono + cx.settings.initial_rebalance_delay;
             cx.out.timers.set(Timer::Join { group: self.group.clone() }, quiet_from.min(latest));
@@ -140,16 +140,16 @@ impl Membership {
             self.leader = Some(id.clone());
             self.leader_came_back = true;
         }
-        let reads_the_same = self.reads_the_same(&old.protocols, &join.protocols);
+        let has_same_subscription = self.has_same_subscription(&old.protocols, &join.protocols);
         let can_skip_assignment = join.can_skip_assignment;
         let reason = join.reason.clone();
         let member = Member { assignment: old.assignment, is_new: false, ..Member::new(cx.now.mono, join) };
         self.insert(id.clone(), member);
         self.wait(cx, &id, Waiting::Join(ticket));
         let is_stable = matches!(self.phase, Phase::Stable { .. });
-        if leads && is_stable && reads_the_same && self.lacks_reader(topics) {
+        if leads && is_stable && has_same_subscription && self.lacks_reader(topics) {
             self.rebalance(cx, &id, Cause::NewPartitions, reason);
-        } else if is_stable && reads_the_same && self.choose_protocol() == self.protocol {
+        } else if is_stable && has_same_subscription && self.choose_protocol() == self.protocol {
             let replaced = Replaced { member: id, leader_before, can_skip_assignment };
             let then = Then::Replace { group: self.group.clone(), replaced };
             let assignment = |member: &Name| self.members[member].assignment.clone();
@@ -240,7 +240,7 @@ impl Membership {
 
     /// Returns whether the group has capacity for a join. Existing members may stay; a new generation admits members in the order in which
     /// they join.
-    fn has_place_for(&self, join: &JoinGroup, members_max: usize) -> bool {
+    fn has_capacity_for_join(&self, join: &JoinGroup, members_max: usize) -> bool {
         let JoinGroup { instance, client_id, client_host, protocols, .. } = join;
         let bytes = join_bytes(instance.as_deref(), client_id, client_host, protocols);
         let member = self.members.get(join.member.as_str());
@@ -267,7 +267,7 @@ impl Membership {
     }
 
     /// Returns whether a returning member subscribes to the same topics as before. The rest of its metadata changes with every restart.
-    fn reads_the_same(&self, before: &[Protocol], after: &[Protocol]) -> bool {
+    fn has_same_subscription(&self, before: &[Protocol], after: &[Protocol]) -> bool {
         let topics = |protocols: &'_ [Protocol]| {
             let chosen = protocols.iter().find(|protocol| Some(&protocol.name) == self.protocol.as_ref())?;
             let topics = decode_subscription(&chosen.metadata)?;

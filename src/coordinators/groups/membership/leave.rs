@@ -23,7 +23,7 @@ impl Membership {
             }));
         }
         match last {
-            Some(last) => self.go_on_without(cx, &last, Cause::Left),
+            Some(last) => self.continue_without(cx, &last, Cause::Left),
             None => self.complete_if_all_joined(cx),
         }
         results
@@ -33,7 +33,7 @@ impl Membership {
     pub(in crate::groups) fn expire_session(&mut self, cx: &mut Context<'_>, id: &Name) {
         tracing::info!(group = %self.group, member = %id, "session is over");
         if self.forget(cx, id) {
-            self.go_on_without(cx, id, Cause::Silent);
+            self.continue_without(cx, id, Cause::Silent);
         } else {
             self.complete_if_all_joined(cx);
         }
@@ -64,7 +64,7 @@ impl Membership {
     }
 
     /// Continues after a member's removal: the others stop waiting for it and take over its partitions.
-    fn go_on_without(&mut self, cx: &mut Context<'_>, id: &Name, cause: Cause) {
+    fn continue_without(&mut self, cx: &mut Context<'_>, id: &Name, cause: Cause) {
         if !self.members.is_empty() {
             self.rebalance(cx, id, cause, None);
         } else if self.phase != Phase::Empty {

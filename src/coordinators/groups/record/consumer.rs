@@ -208,14 +208,14 @@ fn held_since_field(current: &Current, partitions: &[PartitionId]) -> Writer {
     field.count(partitions.len());
     for partition in partitions {
         let since = current.held_since.get(partition).copied();
-        field.i32(since.unwrap_or_else(|| since_at_the_latest(current.epoch)));
+        field.i32(since.unwrap_or_else(|| default_held_since(current.epoch)));
     }
     field
 }
 
 /// Returns the default epoch since which a member has held its partitions if none is recorded. A member's epoch is negative while it is
 /// away.
-fn since_at_the_latest(epoch: i32) -> i32 {
+fn default_held_since(epoch: i32) -> i32 {
     epoch.max(0)
 }
 
@@ -233,7 +233,7 @@ fn decode_current(value: &[u8]) -> Result<Current, UnreadableRecord> {
     let assigned = read_partitions(&mut value, &mut held_since)?;
     let revoking = read_partitions(&mut value, &mut held_since)?;
     for &partition in assigned.iter().chain(&revoking) {
-        held_since.entry(partition).or_insert(since_at_the_latest(epoch));
+        held_since.entry(partition).or_insert(default_held_since(epoch));
     }
     Ok(Current { epoch, epoch_before, step, assigned, revoking, held_since })
 }
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn records_come_back_as_they_were() {
+    fn consumer_records_round_trip() {
         for record in records() {
             let record = Record::Consumer { group: "g".into(), record };
             let (key, value) = record.encode();
@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_down_without_that_a_member_has_held_since_its_epoch() {
+    fn partitions_stored_without_an_epoch_count_as_held_since_the_member_epoch() {
         let (key, _) = records()[4].encode("g");
         for (epoch, since) in [(5_i32, 5), (-2, 0)] {
             let before = [&[0_u8, 0][..], &epoch.to_be_bytes(), &[0, 0, 0, 4, 0, 2]].concat();

@@ -18,7 +18,7 @@ use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex, TimestampMs, Topic
 
 pub(super) use self::consumer::ConsumerRecord;
 use self::fields::{Reader, Writer};
-use super::uncertain_offsets::OffsetPlace;
+use super::uncertain_offsets::GroupOffsetKey;
 use super::{Committed, Name};
 
 /// A decoded record, which sets part of a group's state.
@@ -130,7 +130,7 @@ impl Record {
     }
 
     /// Returns the key of an offset record or offset tombstone.
-    pub(super) fn offset_place(&self) -> Option<OffsetPlace> {
+    pub(super) fn group_offset_key(&self) -> Option<GroupOffsetKey> {
         match self {
             Self::Offset { group, topic, partition, .. } => Some((group.clone(), topic.clone(), *partition)),
             _ => None,

@@ -92,10 +92,10 @@ impl AssignedClient {
             return;
         }
         let beat = ConsumerHeartbeat { instance: self.instance.clone(), ..beat(&self.id(), self.epoch) };
-        let tells_all = self.is_full || self.epoch == 0;
+        let sends_full_assignment = self.is_full || self.epoch == 0;
         let beat = ConsumerHeartbeat {
-            rebalance_timeout: tells_all.then_some(Duration::from_secs(60)),
-            topics: tells_all.then(|| vec![TOPIC.into()]),
+            rebalance_timeout: sends_full_assignment.then_some(Duration::from_secs(60)),
+            topics: sends_full_assignment.then(|| vec![TOPIC.into()]),
             partitions: Some(self.has.clone()),
             ..beat
         };

@@ -29,7 +29,7 @@ fn describe(world: &mut World) -> crate::groups::GroupDescription {
 }
 
 #[test]
-fn a_member_first_gets_an_id_and_joins_with_it_if_it_knows_how() {
+fn member_first_gets_an_id_and_rejoins_with_it_if_supported() {
     let mut world = World::quick();
     let ticket = world.ask(Request::Join(consumer("app")));
     let Err(GroupError::MemberIdRequired(id)) = world.joined(ticket) else { panic!("no id") };
@@ -50,7 +50,7 @@ fn a_member_first_gets_an_id_and_joins_with_it_if_it_knows_how() {
 }
 
 #[test]
-fn a_first_generation_waits_until_nobody_has_come_for_a_while() {
+fn first_generation_waits_until_no_member_has_joined_for_a_while() {
     let mut world =
         World::new(GroupSettings { initial_rebalance_delay: 3 * SECOND, ..GroupSettings::default() });
     let first = world.join(consumer("a"));
@@ -84,7 +84,7 @@ fn assignments_are_given_only_when_they_are_durable() {
 }
 
 #[test]
-fn an_assignment_that_the_log_refuses_is_told_and_made_anew() {
+fn assignment_refused_by_the_log_is_reported_and_redone() {
     let mut world = World::quick();
     let ticket = world.join(consumer("a"));
     let joined = world.joined(ticket).unwrap();
@@ -132,7 +132,7 @@ fn a_rebalance_waits_for_a_newcomer_that_has_its_id() {
 }
 
 #[test]
-fn who_waits_is_told_when_the_node_stops_and_what_is_written_is_finished() {
+fn waiters_are_notified_on_shutdown_and_pending_writes_complete() {
     let mut world = World::quick();
     let joined = world.flush_alone(consumer("a"));
     world.is_slow = true;
@@ -192,7 +192,7 @@ fn a_member_that_does_not_join_again_is_left_behind_and_another_leads() {
 }
 
 #[test]
-fn members_that_never_ask_for_their_assignment_are_removed() {
+fn members_that_never_sync_are_removed() {
     let mut world = World::quick();
     let join = JoinGroup { rebalance_timeout: 20 * SECOND, ..consumer("a") };
     let ticket = world.join(join);
@@ -206,7 +206,7 @@ fn members_that_never_ask_for_their_assignment_are_removed() {
 }
 
 #[test]
-fn a_static_member_comes_back_to_what_it_had_and_its_former_self_is_fenced() {
+fn returning_static_member_keeps_its_assignment_and_its_old_instance_is_fenced() {
     let mut world = World::quick();
     let joined = world.flush_alone(static_consumer("one"));
     world.wait(30 * SECOND);
@@ -299,7 +299,7 @@ fn the_protocol_is_one_that_all_know_and_most_prefer() {
 }
 
 #[test]
-fn what_is_out_of_bounds_is_refused_with_its_reason() {
+fn out_of_range_values_are_refused_with_a_reason() {
     let mut world = World::new(GroupSettings {
         members_max: 1,
         initial_rebalance_delay: Duration::ZERO,
@@ -332,7 +332,7 @@ fn what_is_out_of_bounds_is_refused_with_its_reason() {
 }
 
 #[test]
-fn rebalances_are_remembered_with_who_began_them_and_why() {
+fn rebalance_history_records_the_trigger_and_reason() {
     let mut world = World::quick();
     let joined = world.flush_alone(consumer("a"));
     let reason = Some("need to revoke partitions".to_owned());

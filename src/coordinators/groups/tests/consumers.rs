@@ -65,7 +65,7 @@ impl World {
 }
 
 #[test]
-fn a_newcomer_gets_what_others_have_given_back() {
+fn newcomer_gets_the_partitions_that_others_revoked() {
     let mut world = world(&[(TOPIC, 4)]);
     assert_eq!(world.told(join("a")), (1, Some(4)));
     assert_eq!(world.told(join("b")), (2, Some(0)));
@@ -95,7 +95,7 @@ fn offsets_count_in_the_epoch_that_the_member_is_in() {
 }
 
 #[test]
-fn who_has_not_heard_of_its_next_epoch_commits_what_it_has_held_since_the_one_that_it_knows() {
+fn member_with_a_stale_epoch_can_commit_partitions_held_since_that_epoch() {
     let mut world = world(&[(TOPIC, 4)]);
     let from = |epoch| Caller { group: GROUP.into(), member: "a".into(), generation: epoch, instance: None };
     world.told(join("a"));
@@ -119,7 +119,7 @@ fn who_has_not_heard_of_its_next_epoch_commits_what_it_has_held_since_the_one_th
 }
 
 #[test]
-fn who_does_not_give_back_in_time_is_out() {
+fn member_that_does_not_revoke_in_time_is_removed() {
     let mut world = world(&[(TOPIC, 2)]);
     world.told(join("a"));
     world.told(join("b"));
@@ -172,7 +172,7 @@ fn both_protocols_take_a_group_over_once_nobody_is_in_it() {
 }
 
 #[test]
-fn who_cannot_join_leaves_a_group_to_the_other_protocol() {
+fn failed_join_leaves_the_group_to_the_other_protocol() {
     let mut world = world(&[(TOPIC, 2)]);
     world.flush_alone(consumer("old"));
     world.wait(SESSION);
@@ -228,7 +228,7 @@ fn a_group_has_one_kind_also_where_the_log_refused_the_end_of_the_other() {
 }
 
 #[test]
-fn who_reads_less_after_the_coordinator_has_moved_gives_the_rest_to_others() {
+fn member_that_narrows_its_subscription_after_a_coordinator_move_releases_the_rest() {
     let mut world = world(&[(TOPIC, 2), ("bills", 2)]);
     let join = |id| ConsumerHeartbeat { topics: Some(vec![TOPIC.into(), "bills".into()]), ..join(id) };
     world.told(join("a"));
@@ -243,7 +243,7 @@ fn who_reads_less_after_the_coordinator_has_moved_gives_the_rest_to_others() {
 }
 
 #[test]
-fn who_reads_more_after_the_coordinator_has_moved_gets_its_share() {
+fn member_that_widens_its_subscription_after_a_coordinator_move_gets_an_assignment() {
     let mut world = world(&[(TOPIC, 1), ("bills", 3)]);
     let both = |beat: ConsumerHeartbeat| ConsumerHeartbeat {
         topics: Some(vec![TOPIC.into(), "bills".into()]),
@@ -258,7 +258,7 @@ fn who_reads_more_after_the_coordinator_has_moved_gets_its_share() {
 }
 
 #[test]
-fn who_is_in_cannot_grow_beyond_what_a_group_may_take() {
+fn existing_member_cannot_grow_the_group_beyond_its_size_limit() {
     let mut world = world(&[(TOPIC, 1)]);
     world.told(join("a"));
     let topics = (0..200_000).map(|number| format!("topic-{number}")).collect();
@@ -312,7 +312,7 @@ fn members_are_removed_when_that_is_durable() {
 }
 
 #[test]
-fn a_group_that_is_deleted_leaves_no_member_in_the_log() {
+fn deleted_group_leaves_no_member_in_the_log() {
     let mut world = world(&[(TOPIC, 2)]);
     world.told(join("a"));
     world.is_slow = true;
@@ -326,7 +326,7 @@ fn a_group_that_is_deleted_leaves_no_member_in_the_log() {
 }
 
 #[test]
-fn an_instance_id_is_of_the_member_that_had_it_last() {
+fn instance_id_belongs_to_the_member_that_had_it_last() {
     let mut world = world(&[(TOPIC, 2)]);
     let one = |beat: ConsumerHeartbeat| ConsumerHeartbeat { instance: Some("1".into()), ..beat };
     world.told(one(join("a")));
@@ -344,7 +344,7 @@ fn an_instance_id_is_of_the_member_that_had_it_last() {
 }
 
 #[test]
-fn members_read_topics_whose_names_look_so_also_those_that_come_later() {
+fn pattern_subscription_matches_existing_and_later_topics() {
     let mut world = world(&[("orders-eu", 1), ("bills", 7)]);
     let pattern = ConsumerHeartbeat { topics: None, pattern: Some("orders-.*".into()), ..join("a") };
     assert_eq!(world.told(pattern), (1, Some(1)));
@@ -355,7 +355,7 @@ fn members_read_topics_whose_names_look_so_also_those_that_come_later() {
 }
 
 #[test]
-fn offsets_do_not_expire_before_it_is_known_that_a_pattern_means_their_topic() {
+fn offsets_do_not_expire_before_patterns_are_resolved() {
     let mut world = world(&[(TOPIC, 1)]);
     let offset = CommitOffset { topic: TOPIC.into(), offset: Offset(7), ..CommitOffset::default() };
     let retention = Some(Duration::from_secs(590));
@@ -376,7 +376,7 @@ fn offsets_do_not_expire_before_it_is_known_that_a_pattern_means_their_topic() {
 }
 
 #[test]
-fn a_new_partition_is_read_from_its_first_record_also_before_a_pattern_was_looked_at() {
+fn new_partition_is_read_from_its_first_record_even_before_a_pattern_is_resolved() {
     let mut world = world(&[(TOPIC, 1)]);
     world.told(ConsumerHeartbeat { topics: None, pattern: Some("ord.*".into()), ..join("a") });
     world.restart();
@@ -388,7 +388,7 @@ fn a_new_partition_is_read_from_its_first_record_also_before_a_pattern_was_looke
 }
 
 #[test]
-fn all_who_join_while_targets_are_worked_out_share_the_next_round() {
+fn members_joining_during_target_computation_share_the_next_round() {
     let mut world = world(&[(TOPIC, 1_000)]);
     world.steps = 1;
     let members: Vec<String> = (0..100).map(|number| format!("{number:02}")).collect();

@@ -44,7 +44,7 @@ fn heartbeat(world: &mut World, joined: &Joined) -> Result<(), GroupError> {
 }
 
 #[test]
-fn a_leader_that_comes_back_to_a_topic_that_has_grown_assigns_anew() {
+fn leader_returning_to_a_grown_topic_reassigns() {
     let mut world = World::quick();
     grow(&mut world, 2);
     start(&mut world, static_consumer("one"), 2);
@@ -57,7 +57,7 @@ fn a_leader_that_comes_back_to_a_topic_that_has_grown_assigns_anew() {
 }
 
 #[test]
-fn a_leader_that_came_back_is_told_when_a_topic_has_grown() {
+fn returned_leader_is_notified_when_a_topic_grows() {
     for can_skip_assignment in [true, false] {
         let mut world = World::quick();
         let member = JoinGroup { can_skip_assignment, ..static_consumer("one") };

@@ -21,7 +21,7 @@ fn go_on(world: &mut World, partition: u32) {
 }
 
 #[test]
-fn an_offset_is_kept_for_as_long_as_somebody_goes_on_from_it() {
+fn offset_is_kept_as_long_as_a_consumer_resumes_from_it() {
     let mut world = World::quick();
     for partition in [0, 1] {
         world.commit(nobody(), partition, 7).unwrap();
@@ -39,7 +39,7 @@ fn an_offset_is_kept_for_as_long_as_somebody_goes_on_from_it() {
 }
 
 #[test]
-fn an_offset_is_kept_that_does_not_say_of_which_topic_it_is() {
+fn offset_without_a_topic_id_is_kept() {
     let mut world = World::quick();
     // As earlier versions wrote all of them.
     world.coordinator.set_may_lack_topics(true);
@@ -53,7 +53,7 @@ fn an_offset_is_kept_that_does_not_say_of_which_topic_it_is() {
 }
 
 #[test]
-fn a_group_whose_members_are_gone_expires_although_monitoring_asks_for_its_offsets() {
+fn group_without_members_expires_although_monitoring_fetches_its_offsets() {
     let mut world = World::quick();
     let joined = world.flush_alone(consumer("a"));
     world.commit(caller(&joined), 0, 7).unwrap();
@@ -78,7 +78,7 @@ fn readers_cost_the_log_no_more_than_a_record_a_day() {
 }
 
 #[test]
-fn what_is_committed_while_somebody_asks_is_not_taken_back() {
+fn commit_concurrent_with_an_offset_fetch_is_not_reverted() {
     let mut world = World::quick();
     world.commit(nobody(), 0, 7).unwrap();
     world.wait(3 * DAY);
@@ -91,7 +91,7 @@ fn what_is_committed_while_somebody_asks_is_not_taken_back() {
 }
 
 #[test]
-fn an_offset_that_was_committed_without_members_outlives_the_members_that_there_were() {
+fn offset_committed_without_members_outlives_the_previous_members() {
     let mut world = World::quick();
     let joined = world.flush_alone(consumer("a"));
     for partition in [0, 1] {

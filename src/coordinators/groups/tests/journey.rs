@@ -38,7 +38,7 @@ fn settle(world: &mut World, clients: &mut [Client]) -> (Duration, Vec<usize>) {
 }
 
 #[test]
-fn a_fourth_consumer_gets_its_share_within_five_seconds_and_nothing_committed_is_lost() {
+fn fourth_consumer_gets_its_assignment_within_five_seconds_and_no_commit_is_lost() {
     let mut world = World::new(GroupSettings::default());
     let mut clients: Vec<Client> = ["c1", "c2", "c3", "c4"].map(|name| Client::new(name, None)).into();
     clients[..3].iter_mut().for_each(Client::start);

@@ -39,7 +39,7 @@ fn groups_in_log(world: &mut World) -> usize {
 }
 
 #[test]
-fn a_commit_is_answered_and_shown_when_it_is_durable() {
+fn commit_is_acknowledged_and_visible_once_durable() {
     let mut world = World::quick();
     world.is_slow = true;
     let first = world.ask(commit(nobody(), 0, 7));
@@ -83,7 +83,7 @@ fn a_commit_that_has_failed_does_not_come_back_though_the_log_has_it() {
 }
 
 #[test]
-fn each_offset_of_a_commit_has_a_result_and_all_of_it_comes_back() {
+fn each_offset_of_a_commit_has_a_result_and_all_fields_round_trip() {
     let mut world = World::quick();
     let offset = |topic: &str, metadata: String| CommitOffset {
         topic: topic.into(),
@@ -108,7 +108,7 @@ fn each_offset_of_a_commit_has_a_result_and_all_of_it_comes_back() {
 }
 
 #[test]
-fn a_group_without_members_is_deleted_with_its_offsets_even_those_on_their_way() {
+fn empty_group_is_deleted_with_its_offsets_including_those_in_flight() {
     let mut world = World::quick();
     assert_eq!(delete(&mut world), Answer::Delete(Err(GroupError::UnknownGroup)));
     let joined = world.flush_alone(consumer("a"));
@@ -141,7 +141,7 @@ fn offsets_of_topics_that_are_read_are_not_deleted() {
 }
 
 #[test]
-fn a_group_of_which_all_offsets_were_deleted_is_there_to_be_deleted_and_goes_by_itself() {
+fn group_with_all_offsets_deleted_can_be_deleted_and_expires_automatically() {
     let mut world = World::quick();
     let partitions = vec![(TOPIC.to_owned(), PartitionIndex(0))];
     let request = Request::DeleteOffsets(DeleteOffsets { group: GROUP.into(), partitions });
@@ -175,7 +175,7 @@ fn offsets_are_forgotten_a_week_after_the_last_member_and_the_group_with_them() 
 }
 
 #[test]
-fn a_clock_that_was_set_ahead_takes_no_offsets_until_it_is_believed() {
+fn clock_jump_expires_no_offsets_until_the_clock_is_trusted() {
     let mut world = World::quick();
     world.commit(nobody(), 0, 7).unwrap();
     world.clock_ahead = 30 * DAY;
@@ -233,7 +233,7 @@ fn many_offsets_expire_in_steps() {
 }
 
 #[test]
-fn an_offset_that_is_being_committed_anew_does_not_expire() {
+fn offset_being_recommitted_does_not_expire() {
     let mut world = World::quick();
     let old = CommitOffset { topic: TOPIC.into(), offset: Offset(7), ..CommitOffset::default() };
     let old = CommitOffsets { from: nobody(), offsets: vec![old], retention: Some(Duration::from_secs(599)) };
@@ -248,7 +248,7 @@ fn an_offset_that_is_being_committed_anew_does_not_expire() {
 }
 
 #[test]
-fn offsets_of_topics_that_went_before_the_start_are_forgotten() {
+fn offsets_of_topics_deleted_before_startup_are_dropped() {
     let mut world = World::quick();
     world.commit(nobody(), 0, 7).unwrap();
     world.coordinator.forget_unknown_topics(world.now);
@@ -267,7 +267,7 @@ fn offsets_of_topics_that_went_before_the_start_are_forgotten() {
 }
 
 #[test]
-fn so_are_those_that_wait_for_a_transaction() {
+fn pending_transactional_offsets_of_deleted_topics_are_dropped() {
     for is_replaced in [false, true] {
         let mut world = World::quick();
         let Request::Commit(offsets) = commit(nobody(), 0, 7) else { unreachable!() };
@@ -294,7 +294,7 @@ fn so_are_those_that_wait_for_a_transaction() {
 }
 
 #[test]
-fn offsets_are_those_of_their_topic_whatever_clocks_say() {
+fn offsets_belong_to_their_topic_regardless_of_clock_skew() {
     let mut world = World::quick();
     let hour_ms = 3_600_000;
     let [earlier, later] = [-hour_ms, hour_ms].map(|ms| TimestampMs(world.now.wall.get() + ms));
@@ -319,7 +319,7 @@ fn offsets_are_those_of_their_topic_whatever_clocks_say() {
 }
 
 #[test]
-fn another_topic_of_the_same_name_begins_anew_even_if_the_log_was_full() {
+fn recreated_topic_starts_without_offsets_even_if_the_log_was_full() {
     let mut world = World::quick();
     world.commit(nobody(), 0, 7).unwrap();
     world.is_slow = true;
@@ -337,7 +337,7 @@ fn another_topic_of_the_same_name_begins_anew_even_if_the_log_was_full() {
 }
 
 #[test]
-fn who_asks_for_offsets_is_told_what_has_become_of_topics_however_busy_their_coordinator_is() {
+fn offset_fetch_reflects_topic_changes_however_busy_the_coordinator_is() {
     let mut world = World::quick();
     let joined = world.flush_alone(consumer("a"));
     world.commit(caller(&joined), 0, 7).unwrap();
@@ -351,7 +351,7 @@ fn who_asks_for_offsets_is_told_what_has_become_of_topics_however_busy_their_coo
 }
 
 #[test]
-fn an_offset_on_its_way_when_its_topic_is_deleted_is_none_of_the_next_one() {
+fn offset_in_flight_during_topic_deletion_does_not_apply_to_the_recreated_topic() {
     let mut world = World::quick();
     world.is_slow = true;
     let ticket = world.ask(commit(nobody(), 0, 7));
@@ -363,7 +363,7 @@ fn an_offset_on_its_way_when_its_topic_is_deleted_is_none_of_the_next_one() {
 }
 
 #[test]
-fn who_hears_late_that_a_topic_was_deleted_keeps_the_offsets_of_the_next_one() {
+fn late_deletion_notice_keeps_the_offsets_of_the_recreated_topic() {
     let mut world = World::quick();
     world.commit(nobody(), 0, 7).unwrap();
     world.commit(nobody(), 2, 7).unwrap();
@@ -381,7 +381,7 @@ fn who_hears_late_that_a_topic_was_deleted_keeps_the_offsets_of_the_next_one() {
 }
 
 #[test]
-fn a_new_partition_is_read_from_its_first_record_by_who_reads_the_topic() {
+fn subscribed_groups_read_a_new_partition_from_its_first_record() {
     let mut world = World::quick();
     world.flush_alone(consumer("a"));
     let elsewhere = vec![Protocol { name: "range".into(), metadata: subscription(&["payments"]) }];
@@ -411,7 +411,7 @@ fn a_new_partition_is_read_from_its_first_record_by_who_reads_the_topic() {
 }
 
 #[test]
-fn a_group_whose_consumers_are_away_comes_back_to_new_partitions_and_a_tools_offsets_stay_alone() {
+fn group_with_absent_consumers_gets_offsets_for_new_partitions_but_a_tools_group_does_not() {
     let mut world = World::quick();
     let joined = world.flush_alone(consumer("a"));
     world.commit(caller(&joined), 0, 7).unwrap();
@@ -433,7 +433,7 @@ fn a_group_whose_consumers_are_away_comes_back_to_new_partitions_and_a_tools_off
 }
 
 #[test]
-fn a_commit_to_a_new_partition_is_not_taken_back_when_the_coordinator_hears_of_it() {
+fn commit_to_a_new_partition_is_not_reverted_when_the_coordinator_learns_of_it() {
     let mut world = World::quick();
     let joined = world.flush_alone(consumer("a"));
     world.is_slow = true;
@@ -447,7 +447,7 @@ fn a_commit_to_a_new_partition_is_not_taken_back_when_the_coordinator_hears_of_i
 }
 
 #[test]
-fn names_and_what_is_remembered_of_rebalances_count_as_memory() {
+fn names_and_rebalance_history_count_as_memory() {
     let mut world = World::quick();
     let name = "n".repeat(30_000);
     world.ask(Request::Join(JoinGroup { group: name, ..consumer("a") }));

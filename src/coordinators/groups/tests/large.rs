@@ -31,7 +31,7 @@ fn commit_many(offset_of_all: i64) -> Request {
 }
 
 #[test]
-fn very_many_offsets_are_looked_at_piece_by_piece_and_kept_together() {
+fn very_many_offsets_are_checked_in_chunks_and_stored_together() {
     let mut world = World::quick();
     world.steps = 1;
     let first = world.ask(commit_many(1));
@@ -73,7 +73,7 @@ fn a_long_batch_is_loaded_some_records_at_a_time() {
 }
 
 #[test]
-fn no_offset_is_kept_of_a_topic_that_has_gone_while_it_was_looked_at() {
+fn no_offset_is_kept_for_a_topic_deleted_during_the_check() {
     let mut world = World::quick();
     world.steps = 1;
     let ticket = world.ask(commit_many(1));
@@ -90,7 +90,7 @@ fn deleted() -> TopicChange {
 }
 
 #[test]
-fn a_topic_that_goes_takes_some_offsets_at_a_time_with_it() {
+fn offsets_of_a_deleted_topic_are_removed_in_chunks() {
     const OFFSETS: u32 = 400;
     let mut world = World::quick();
     for group in 0..20 {

@@ -19,7 +19,7 @@ mod world;
 use super::partition_of;
 
 #[test]
-fn groups_are_kept_where_kafka_keeps_them() {
+fn groups_map_to_the_same_partitions_as_in_kafka() {
     // `Utils.abs(groupId.hashCode()) % partitions` of Kafka's own classes.
     for (group, partition) in GROUPS {
         assert_eq!(partition_of(group, 50), *partition, "{group}");

@@ -146,7 +146,7 @@ impl Run {
 }
 
 #[test]
-fn a_group_that_was_gone_takes_no_assignments_of_the_one_before() {
+fn recreated_group_takes_no_assignments_from_its_predecessor() {
     let mut run = Run::new();
     // The log has not taken the assignments of the first member yet when that leaves, and the group goes with it.
     let join = [Step::Slow(true), Step::Start(1), Step::Turns(2, 1), Step::Turns(2, 1_000)];

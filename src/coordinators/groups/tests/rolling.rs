@@ -59,7 +59,7 @@ fn heartbeat(world: &mut World, from: Caller) -> Result<(), GroupError> {
 }
 
 #[test]
-fn a_group_goes_over_with_its_first_member_of_the_new_protocol_and_back_with_its_last() {
+fn group_upgrades_with_its_first_new_protocol_member_and_downgrades_after_its_last() {
     let mut world = world(&[(TOPIC, 4)]);
     let old = settle(&mut world, consumer("old"), &[0, 1, 2, 3]);
     world.commit(caller(&old), 0, 5).unwrap();
@@ -91,7 +91,7 @@ fn a_group_goes_over_with_its_first_member_of_the_new_protocol_and_back_with_its
 }
 
 #[test]
-fn who_keeps_what_need_not_move_gives_the_rest_back_first() {
+fn cooperative_member_first_revokes_the_partitions_that_move() {
     let mut world = world(&[(TOPIC, 4)]);
     let old = settle(&mut world, cooperative(&[]), &[0, 1, 2, 3]);
     world.told(join("a"));
@@ -105,7 +105,7 @@ fn who_keeps_what_need_not_move_gives_the_rest_back_first() {
 }
 
 #[test]
-fn what_a_leader_has_taken_from_a_member_is_free_once_the_member_has_said_so() {
+fn partitions_revoked_by_a_leader_are_free_once_the_member_confirms() {
     let mut world = world(&[(TOPIC, 4)]);
     let old = settle(&mut world, cooperative(&[0, 1, 2, 3]), &[2, 3]);
     assert_eq!(world.told(join("a")), (3, Some(0)));
@@ -116,7 +116,7 @@ fn what_a_leader_has_taken_from_a_member_is_free_once_the_member_has_said_so() {
 }
 
 #[test]
-fn who_does_not_join_again_in_time_is_out() {
+fn member_that_does_not_rejoin_in_time_is_removed() {
     let mut world = world(&[(TOPIC, 4)]);
     let slow = JoinGroup { rebalance_timeout: 4 * HEARTBEAT_EVERY, ..consumer("old") };
     let old = settle(&mut world, slow, &[0, 1, 2, 3]);
@@ -132,7 +132,7 @@ fn who_does_not_join_again_in_time_is_out() {
 }
 
 #[test]
-fn who_waits_for_the_next_generation_is_told_to_join_what_the_group_has_become() {
+fn member_waiting_for_the_next_generation_must_rejoin_the_converted_group() {
     let mut world = world(&[(TOPIC, 4)]);
     settle(&mut world, consumer("old"), &[0, 1, 2, 3]);
     let waiting = world.join(consumer("late"));
@@ -144,7 +144,7 @@ fn who_waits_for_the_next_generation_is_told_to_join_what_the_group_has_become()
 }
 
 #[test]
-fn a_static_member_comes_back_with_the_other_protocol_to_what_it_had() {
+fn static_member_returning_with_the_other_protocol_keeps_its_assignment() {
     let mut world = world(&[(TOPIC, 4)]);
     let old = settle(&mut world, static_consumer("1"), &[0, 1, 2, 3]);
     let back = ConsumerHeartbeat { instance: Some("1".into()), ..join("a") };
@@ -162,7 +162,7 @@ fn a_static_member_comes_back_with_the_other_protocol_to_what_it_had() {
 }
 
 #[test]
-fn members_that_are_to_assign_again_are_told_so_also_after_the_coordinator_has_moved() {
+fn members_are_asked_to_reassign_even_after_a_coordinator_move() {
     let mut world = world(&[(TOPIC, 4)]);
     let old = settle(&mut world, consumer("old"), &[0, 1, 2, 3]);
     world.told(join("a"));
@@ -175,7 +175,7 @@ fn members_that_are_to_assign_again_are_told_so_also_after_the_coordinator_has_m
 }
 
 #[test]
-fn who_was_assigned_something_by_another_protocol_is_told_to_join_again() {
+fn member_assigned_by_another_protocol_must_rejoin() {
     let mut world = world(&[(TOPIC, 4)]);
     let ticket = world.join(JoinGroup { protocols: by(&["range", "roundrobin"]), ..consumer("old") });
     let old = world.joined(ticket).unwrap();
@@ -187,7 +187,7 @@ fn who_was_assigned_something_by_another_protocol_is_told_to_join_again() {
 }
 
 #[test]
-fn what_a_sticky_assignor_notes_for_itself_keeps_nobody_from_going_over() {
+fn sticky_assignor_user_data_does_not_prevent_the_upgrade() {
     let mut world = world(&[(TOPIC, 4)]);
     let protocols = vec![Protocol { name: "cooperative-sticky".into(), metadata: subscription(&[TOPIC]) }];
     let ticket = world.join(JoinGroup { protocols, ..consumer("old") });
@@ -202,7 +202,7 @@ fn what_a_sticky_assignor_notes_for_itself_keeps_nobody_from_going_over() {
 }
 
 #[test]
-fn members_stay_in_their_group_until_the_log_knows_all_that_takes_its_place() {
+fn members_stay_in_their_group_until_its_replacement_is_fully_logged() {
     let mut world = world(&[(TOPIC, 4)]);
     settle(&mut world, consumer("old"), &[0, 1, 2, 3]);
     world.is_slow = true;
@@ -235,7 +235,7 @@ fn a_classic_group_whose_end_the_log_has_refused_does_not_come_back() {
 }
 
 #[test]
-fn who_has_made_room_for_somebody_that_the_log_has_refused_gets_it_back() {
+fn member_regains_partitions_revoked_for_a_join_that_the_log_refused() {
     let mut world = world(&[(TOPIC, 4)]);
     let old = settle(&mut world, consumer("old"), &[0, 1, 2, 3]);
     world.told(ConsumerHeartbeat { assignor: Some("range".into()), ..join("a") });
@@ -254,7 +254,7 @@ fn who_has_made_room_for_somebody_that_the_log_has_refused_gets_it_back() {
 }
 
 #[test]
-fn a_static_member_has_its_place_with_the_other_protocol_also_in_a_full_group() {
+fn static_member_can_switch_protocol_even_in_a_full_group() {
     let mut world = world(&[(TOPIC, 4)]);
     world.coordinator.settings.members_max = 1;
     settle(&mut world, static_consumer("1"), &[0, 1, 2, 3]);
@@ -265,7 +265,7 @@ fn a_static_member_has_its_place_with_the_other_protocol_also_in_a_full_group() 
 }
 
 #[test]
-fn whoever_could_join_before_the_group_goes_over_can_do_so_behind_that() {
+fn member_that_could_join_before_the_upgrade_can_join_after_it() {
     let mut world = world(&[(TOPIC, 4)]);
     settle(
         &mut world,

@@ -35,7 +35,7 @@ fn described(world: &mut World) -> Vec<Duration> {
 }
 
 #[test]
-fn a_group_has_the_times_of_all_groups_until_it_has_its_own() {
+fn group_uses_the_default_timeouts_until_it_has_its_own() {
     let seconds = Duration::from_secs;
     let mut world = World::quick();
     world.topics.0.insert(TOPIC.to_owned(), TopicShape { id: TopicId([1; 16]), partitions: 1 });
@@ -49,7 +49,7 @@ fn a_group_has_the_times_of_all_groups_until_it_has_its_own() {
 }
 
 #[test]
-fn a_group_keeps_its_own_times_when_its_coordinator_moves() {
+fn group_keeps_its_own_timeouts_when_its_coordinator_moves() {
     let seconds = Duration::from_secs;
     let mut world = World::quick();
     world.topics.0.insert(TOPIC.to_owned(), TopicShape { id: TopicId([1; 16]), partitions: 1 });
@@ -62,7 +62,7 @@ fn a_group_keeps_its_own_times_when_its_coordinator_moves() {
 }
 
 #[test]
-fn members_are_heard_in_time_also_where_only_one_of_the_times_is_the_groups_own() {
+fn heartbeats_fit_the_session_even_if_the_group_overrides_only_one_setting() {
     let mut world = World::quick();
     world.topics.0.insert(TOPIC.to_owned(), TopicShape { id: TopicId([1; 16]), partitions: 1 });
     world.coordinator.settings.consumer_session_timeout = Duration::from_secs(6);

@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_nodes_that_begin_with_a_key_the_first_in_the_journal_has_it() {
+    fn first_node_in_the_journal_wins_a_contested_key() {
         let mut ledger = Ledger::default();
         assert_eq!(ledger.claim(0, &key("a"), 7), Claim::New);
         ledger.learn(10, key("a"), begun_by(1, 10), None);

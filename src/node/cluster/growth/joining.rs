@@ -13,7 +13,7 @@ use ringmain_wire::ids::NodeId;
 use ringmain_wire::peer::{Admission, Reason, Site};
 use tracing::{error, info, warn};
 
-use super::GrowthPost;
+use super::GrowthMail;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
@@ -57,7 +57,7 @@ impl ShardHost {
         }
         let Some(claim) = self.state.links.as_mut().and_then(Links::poll_claim) else { return };
         if self.state.growth.dormant.is_none()
-            || core::mem::replace(&mut self.state.growth.is_claim_told, true)
+            || core::mem::replace(&mut self.state.growth.is_claim_reported, true)
         {
             return;
         }
@@ -82,7 +82,7 @@ impl ShardHost {
             if self.state.growth.site.host.is_empty() || is_loopback {
                 self.state.growth.site.host.clone_from(&applicant.reached_at);
             }
-            match self.judge_applicant(now.mono, &applicant) {
+            match self.evaluate_applicant(now.mono, &applicant) {
                 Ok(Verdict::Member(node)) => self.state.admit_node(connection, node, effects),
                 Ok(Verdict::New) => {
                     let (node, site) = (applicant.application.node, applicant.application.site);
@@ -95,7 +95,7 @@ impl ShardHost {
         }
     }
 
-    fn judge_applicant(&mut self, now: Mono, applicant: &Applicant) -> Result<Verdict, Refused> {
+    fn evaluate_applicant(&mut self, now: Mono, applicant: &Applicant) -> Result<Verdict, Refused> {
         let (wanted, site) = (applicant.application.node, &applicant.application.site);
         check_site(site).map_err(|problem| (Reason::Stranger, problem))?;
         let in_use = |node| {
@@ -115,7 +115,7 @@ impl ShardHost {
             && self.life.is_serving()
             && self.state.controller.as_ref().is_some_and(Controller::is_idle)
         {
-            self.post_growth_to_others(|| GrowthPost::Found);
+            self.post_growth_to_others(|| GrowthMail::Found);
             self.wake_cluster(now);
         }
         if self.state.catalog.cluster().is_none() || !self.life.is_serving() {
@@ -148,14 +148,14 @@ impl ShardHost {
     }
 
     /// On shard 0: detects that this node is no longer a member, from the metadata or from its peers.
-    pub(super) fn look_for_dismissal(&mut self, effects: &mut Effects<Mail>) {
+    pub(super) fn check_decommissioned(&mut self, effects: &mut Effects<Mail>) {
         let Some(me) = self.state.cluster.as_ref().map(|cluster| cluster.me) else { return };
         let is_former = self.state.catalog.layout().former().get(&me.node) == Some(&me.copy);
         if !self.state.growth.is_dismissed
             && (is_former || self.state.links.as_ref().is_some_and(|links| links.is_dismissed()))
         {
             warn!("{DISMISSED}");
-            self.post_growth_to_others(|| GrowthPost::Dismissed);
+            self.post_growth_to_others(|| GrowthMail::Dismissed);
             self.end_as_dismissed(effects);
         }
     }
@@ -172,7 +172,7 @@ impl ShardState {
     pub(super) fn poll_name(&mut self) {
         if let Some(name) = self.links.as_mut().and_then(Links::poll_confirmed_name) {
             self.growth.site.host = name;
-            self.first_shards().into_iter().for_each(|peer| self.tell_site(peer));
+            self.first_shards().into_iter().for_each(|peer| self.send_site(peer));
         }
     }
 
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_stops_a_node_unless_that_has_long_been_in_use() {
+    fn claim_stops_a_node_unless_it_has_long_been_in_use() {
         assert!(stops(true, ESTABLISHED_AFTER / 2));
         assert!(stops(false, ESTABLISHED_AFTER));
         assert!(!stops(true, ESTABLISHED_AFTER));

@@ -31,7 +31,7 @@ use super::Cluster;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
-use crate::metadata::messages::MetadataPost;
+use crate::metadata::messages::MetadataMessage;
 use crate::peer::{Kind, Peer, PeerAddress, PeerFrame, encode};
 
 pub(crate) use joining::Admitting;
@@ -42,7 +42,7 @@ use relocation::Relocation;
 use steward::Steward;
 
 /// Interval between two checks of the moves. A node in a cluster runs an iteration at least this often anyway.
-const LOOKED_AT_EVERY: Duration = Duration::from_millis(90);
+const POLLED_EVERY: Duration = Duration::from_millis(90);
 /// Interval between two of the more expensive checks.
 const FULL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -58,7 +58,7 @@ pub(crate) struct Growth {
     /// When that directory got its first topic.
     in_use_since: Option<Mono>,
     /// This standalone node has reported that a cluster claims it as a member.
-    pub(super) is_claim_told: bool,
+    pub(super) is_claim_reported: bool,
     /// The cluster has decommissioned this node.
     is_dismissed: bool,
     relocation: Relocation,
@@ -73,7 +73,7 @@ pub(crate) struct Growth {
 
 /// A message between shards about cluster changes.
 #[derive(Debug)]
-pub enum GrowthPost {
+pub enum GrowthMail {
     /// From shard 0: this standalone node founds a cluster.
     Found,
     /// From shard 0: the layout up to this edition survives a restart of this node.
@@ -119,7 +119,7 @@ impl ShardHost {
             return;
         }
         self.poll_relocation(effects);
-        if now.mono < self.state.growth.looked_at + LOOKED_AT_EVERY {
+        if now.mono < self.state.growth.looked_at + POLLED_EVERY {
             return;
         }
         self.state.growth.looked_at = now.mono;
@@ -130,10 +130,10 @@ impl ShardHost {
             self.update_lagging_replicas();
         }
         self.state.growth.relocation.try_again();
-        self.tell_moves(counts);
+        self.report_moves(counts);
         on_check(self, now.mono);
         if self.state.identity.shard == ShardId(0) {
-            self.look_for_dismissal(effects);
+            self.check_decommissioned(effects);
             self.state.growth.progress.look(now.mono, &self.state.catalog);
             self.poll_steward(now, counts, effects);
         }
@@ -157,14 +157,14 @@ impl ShardHost {
         self.state.follow_members(effects);
         self.state.set_desired_replicas(PartitionId::METADATA);
         self.state.apply_move_throttle();
-        self.state.tell_of_layout(change);
+        self.state.log_layout_change(change);
     }
 
-    fn post_growth(&mut self, to: ShardId, message: GrowthPost) {
-        self.peers.metadata_post.push(to, MetadataPost::Growth(message));
+    fn post_growth(&mut self, to: ShardId, message: GrowthMail) {
+        self.peers.metadata_outbox.push(to, MetadataMessage::Growth(message));
     }
 
-    fn post_growth_to_others(&mut self, line: impl Fn() -> GrowthPost) {
+    fn post_growth_to_others(&mut self, line: impl Fn() -> GrowthMail) {
         let here = self.state.identity.shard;
         (0..self.state.identity.shards)
             .map(ShardId)
@@ -173,21 +173,21 @@ impl ShardHost {
     }
 
     /// Handles a message from another shard of this node.
-    pub(crate) fn handle_growth_post(
+    pub(crate) fn handle_growth_mail(
         &mut self,
         now: Mono,
         from: ShardId,
-        message: GrowthPost,
+        message: GrowthMail,
         effects: &mut Effects<Mail>,
     ) {
         match message {
-            GrowthPost::Found => self.wake_cluster(now),
-            GrowthPost::Durable(edition) => self.state.growth.relocation.note_durable(edition),
-            GrowthPost::Dismissed => self.end_as_dismissed(effects),
-            GrowthPost::Moves(reports) => self.state.growth.progress.hear(now, reports),
-            GrowthPost::GiveWay(partitions) => self.state.give_way(partitions),
-            GrowthPost::Lagging(copies) => self.state.growth.lagging.note(from, copies),
-            GrowthPost::AcceptLoss => self.state.accept_loss_everywhere(),
+            GrowthMail::Found => self.wake_cluster(now),
+            GrowthMail::Durable(edition) => self.state.growth.relocation.note_durable(edition),
+            GrowthMail::Dismissed => self.end_as_dismissed(effects),
+            GrowthMail::Moves(reports) => self.state.growth.progress.hear(now, reports),
+            GrowthMail::GiveWay(partitions) => self.state.give_way(partitions),
+            GrowthMail::Lagging(copies) => self.state.growth.lagging.note(from, copies),
+            GrowthMail::AcceptLoss => self.state.accept_loss_everywhere(),
         }
     }
 
@@ -210,7 +210,7 @@ impl ShardHost {
             } else if leader.shard == self.state.identity.shard {
                 self.state.give_way(partitions);
             } else {
-                self.post_growth(leader.shard, GrowthPost::GiveWay(partitions));
+                self.post_growth(leader.shard, GrowthMail::GiveWay(partitions));
             }
         }
     }
@@ -238,7 +238,7 @@ impl ShardState {
     }
 
     /// Logs membership changes on each node, except for historical ones that it is only catching up on.
-    fn tell_of_layout(&self, change: &LayoutChange) {
+    fn log_layout_change(&self, change: &LayoutChange) {
         if self.identity.shard != ShardId(0) || self.may_lack_topics() {
             return;
         }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_wire::ids::{NodeId, PartitionId, ShardId};
 
-use super::GrowthPost;
+use super::GrowthMail;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 
@@ -26,7 +26,7 @@ impl ShardHost {
         let (here, lagging): (_, BTreeSet<_>) =
             (self.state.identity.shard, cluster.replicas.lagging(&self.state.store).collect());
         if self.state.growth.lagging.0.get(&here) != Some(&lagging) {
-            self.post_growth_to_others(|| GrowthPost::Lagging(lagging.clone()));
+            self.post_growth_to_others(|| GrowthMail::Lagging(lagging.clone()));
             self.state.growth.lagging.note(here, lagging);
         }
     }

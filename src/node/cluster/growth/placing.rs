@@ -32,7 +32,7 @@ pub(crate) fn log_unavailable_nodes(host: &mut ShardHost, change: &Change) {
         return;
     }
     if host.state.metadata_level() >= Level::SAFEGUARDS {
-        host.state.log_unasked(&availability::unavailable(&unavailable));
+        host.state.log_automatic_change(&availability::unavailable(&unavailable));
     } else {
         warn!(
             "new partitions cannot avoid {}, and may take no records while that is unavailable: finish the upgrade of {}",
@@ -53,6 +53,6 @@ pub(super) fn log_protocol_versions(host: &mut ShardHost) {
         .filter(|&(node, version)| version != 0 && version != host.state.catalog.recorded_protocol(node))
         .collect();
     if !changed.is_empty() {
-        host.state.log_unasked(&availability::protocols(&changed));
+        host.state.log_automatic_change(&availability::protocols(&changed));
     }
 }

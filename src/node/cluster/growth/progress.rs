@@ -11,7 +11,7 @@ use ringmain_wire::ids::{PartitionId, ShardId};
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::{MoveReport, Moves};
 
-use super::GrowthPost;
+use super::GrowthMail;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::peer::{Kind, PeerFrame, encode};
@@ -21,9 +21,9 @@ const REPORTS_MAX: usize = 4_096;
 /// A report expires unless a leader repeats it within this time.
 const VALID_FOR: Duration = Duration::from_secs(5);
 /// The window over which the rate of progress is measured.
-const JUDGED_OVER: Duration = Duration::from_secs(10);
+const GAIN_WINDOW: Duration = Duration::from_secs(10);
 /// The minimum time span for a measurement.
-const JUDGED_AFTER: Duration = Duration::from_secs(2);
+const GAIN_WINDOW_MIN: Duration = Duration::from_secs(2);
 
 /// The progress reports that a node has received.
 #[derive(Debug, Default)]
@@ -69,7 +69,7 @@ impl Progress {
             return self.history.clear();
         }
         self.history.push_back((now, self.gained));
-        while self.history.get(1).is_some_and(|&(at, _)| now.since(at) >= JUDGED_OVER) {
+        while self.history.get(1).is_some_and(|&(at, _)| now.since(at) >= GAIN_WINDOW) {
             self.history.pop_front();
         }
     }
@@ -90,9 +90,9 @@ impl Progress {
     /// Returns the recent decrease in remaining bytes per second, and whether it was measured over the full window.
     fn judged(&self) -> Option<(i64, bool)> {
         let (&(from, before), &(until, gained)) = (self.history.front()?, self.history.back()?);
-        let span = Some(until.since(from)).filter(|span| *span >= JUDGED_AFTER)?;
+        let span = Some(until.since(from)).filter(|span| *span >= GAIN_WINDOW_MIN)?;
         let per_second = (i128::from(gained) - i128::from(before)) * 1_000 / span.as_millis().cast_signed();
-        Some((i64::try_from(per_second).unwrap_or(0), span >= JUDGED_OVER))
+        Some((i64::try_from(per_second).unwrap_or(0), span >= GAIN_WINDOW))
     }
 
     /// Returns the recent decrease in remaining bytes per second.
@@ -109,7 +109,7 @@ impl Progress {
 
 impl ShardHost {
     /// Reports the moves that this shard leads: those that need the controller, or all if `of_all`.
-    pub(super) fn tell_moves(&mut self, of_all: bool) {
+    pub(super) fn report_moves(&mut self, of_all: bool) {
         let Some(cluster) = &self.state.cluster else { return };
         let report = |MoveStatus { partition, serial, epoch, stage, waits_for }| {
             let counted = self.state.store.partition(partition).filter(|_| of_all);
@@ -139,7 +139,7 @@ impl ShardHost {
         if self.state.identity.shard == ShardId(0) {
             self.state.growth.progress.hear(now, reports);
         } else {
-            self.post_growth(ShardId(0), GrowthPost::Moves(reports));
+            self.post_growth(ShardId(0), GrowthMail::Moves(reports));
         }
     }
 }

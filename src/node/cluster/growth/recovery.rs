@@ -8,7 +8,7 @@ use ringmain_wire::ids::{NodeId, PartitionId, ShardId};
 use ringmain_wire::native::layout::{Orphan, RecoverResponse};
 use tracing::warn;
 
-use super::GrowthPost;
+use super::GrowthMail;
 use super::steward::Recovery;
 use crate::cluster::founding::named;
 use crate::cluster::loss::Acceptance;
@@ -40,7 +40,7 @@ impl ShardHost {
         if self.state.identity.shard == ShardId(0) {
             self.state.accept_loss_everywhere();
         } else {
-            self.post_growth(ShardId(0), GrowthPost::AcceptLoss);
+            self.post_growth(ShardId(0), GrowthMail::AcceptLoss);
         }
         Ok(())
     }

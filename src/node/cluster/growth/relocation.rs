@@ -14,7 +14,7 @@ use ringmain_wal::group::Sequence;
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::{PartitionId, ShardId};
 
-use super::GrowthPost;
+use super::GrowthMail;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
@@ -62,7 +62,7 @@ impl ShardHost {
     /// Processes as many partitions as this iteration's budget allows.
     pub(super) fn poll_relocation(&mut self, effects: &mut Effects<Mail>) {
         if self.state.identity.shard == ShardId(0) {
-            self.look_for_durable_layout();
+            self.poll_durable_layout();
         }
         if self.state.growth.relocation.due.is_empty() {
             return;
@@ -77,7 +77,7 @@ impl ShardHost {
                 self.state.store.remove_local_replica(id, effects);
                 self.state.damaged.remove(&id);
             }
-            self.take_up_moved(id);
+            self.set_up_moved_partition(id);
             if let Some(replicas) =
                 self.state.cluster.as_ref().map(|cluster| &cluster.replicas).filter(|all| all.leads(id))
             {
@@ -90,13 +90,13 @@ impl ShardHost {
         self.state.announce(&led);
     }
 
-    fn look_for_durable_layout(&mut self) {
+    fn poll_durable_layout(&mut self) {
         let relocation = &mut self.state.growth.relocation;
         if let Some((_, edition)) =
             relocation.logged.take_if(|(sequence, _)| *sequence <= self.state.store.durable_upto())
         {
             relocation.note_durable(edition);
-            self.post_growth_to_others(|| GrowthPost::Durable(edition));
+            self.post_growth_to_others(|| GrowthMail::Durable(edition));
         }
         let (relocation, edition) =
             (&mut self.state.growth.relocation, self.state.catalog.layout().edition());
@@ -107,7 +107,7 @@ impl ShardHost {
     }
 
     /// Sets up this shard's replica of a moved partition, now or as soon as possible.
-    pub(in crate::cluster) fn take_up_moved(&mut self, id: PartitionId) {
+    pub(in crate::cluster) fn set_up_moved_partition(&mut self, id: PartitionId) {
         if self.state.catalog.placed(id).is_none() || !self.life.is_serving() {
             return;
         }

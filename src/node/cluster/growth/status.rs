@@ -111,15 +111,15 @@ impl ShardState {
         });
         leaving
             .chain(growing)
-            .chain(self.voting_words())
-            .chain(self.moving_words())
-            .chain(self.waiting_words())
+            .chain(self.voting_message())
+            .chain(self.moving_message())
+            .chain(self.blocked_move_messages())
             .chain(stalled)
             .collect()
     }
 
     /// Describes the designated metadata voters that do not vote yet. Until they do, the metadata depends on the current voters.
-    fn voting_words(&self) -> Option<String> {
+    fn voting_message(&self) -> Option<String> {
         let voters = self.store.partition(PartitionId::METADATA)?.voters()?;
         let wanted = self.catalog.voters().map(|voter| voter.node);
         let coming: Vec<NodeId> =
@@ -137,7 +137,7 @@ impl ShardState {
             .then(|| format!("the metadata is being copied, and then {} {vote} on it", named(&coming)))
     }
 
-    fn moving_words(&self) -> Option<String> {
+    fn moving_message(&self) -> Option<String> {
         let (count, progress) = (self.catalog.layout().moving().len(), &self.growth.progress);
         let left = progress.bytes_left();
         let time = match progress.gain() {
@@ -154,7 +154,7 @@ impl ShardState {
     }
 
     /// Describes what blocks the moves.
-    fn waiting_words(&self) -> Vec<String> {
+    fn blocked_move_messages(&self) -> Vec<String> {
         let reports = || self.growth.progress.reports();
         let nodes: BTreeSet<NodeId> = reports().flat_map(|report| report.waits_for.iter().copied()).collect();
         let for_node = nodes.into_iter().map(|node| {
@@ -183,7 +183,7 @@ impl ShardState {
 
     /// Returns why a node cannot be decommissioned now, if so: its release is too old, or it is down and partitions have no majority
     /// without it.
-    pub(crate) fn refuse_to_part_with(&self, node: NodeId) -> Option<String> {
+    pub(crate) fn refuse_decommission(&self, node: NodeId) -> Option<String> {
         let cluster =
             self.cluster.as_ref().filter(|_| node != self.identity.node && self.catalog.is_member(node))?;
         if cluster.replicas.is_heard(node) && self.nodes_below(Level::LAYOUT).contains(&node) {

@@ -24,7 +24,7 @@ use crate::peer::{Kind, Links, Peer, PeerFrame, encode};
 /// Maximum number of partitions that the cluster moves automatically at a time, and whose leaders are permitted elections at once.
 const CONCURRENT_MOVES_MAX: usize = 256;
 /// Maximum number of moves that one record ends.
-const ENDED_AT_ONCE: usize = 4_096;
+const MOVES_ENDED_PER_RECORD_MAX: usize = 4_096;
 
 /// The state for automatic decisions, on shard 0.
 #[derive(Debug, Default)]
@@ -76,7 +76,7 @@ impl ShardHost {
 
 impl ShardState {
     /// Sends this node's address and rack to a newly connected peer.
-    pub(in crate::cluster) fn tell_site(&mut self, peer: Peer) {
+    pub(in crate::cluster) fn send_site(&mut self, peer: Peer) {
         let is_between_firsts = peer.shard == ShardId(0) && self.identity.shard == ShardId(0);
         if let Some(links) = self
             .links
@@ -157,7 +157,7 @@ impl ShardState {
             steps(|report| report.needs_permit).filter(|(placed, step)| placed.lacks_permit(step));
         let permitted: Vec<Step> = permitted.map(|(_, step)| step).take(CONCURRENT_MOVES_MAX).collect();
         let done = steps(|report| report.is_done).filter(|(placed, step)| placed.ends_with(step));
-        let done: Vec<Step> = done.map(|(_, step)| step).take(ENDED_AT_ONCE).collect();
+        let done: Vec<Step> = done.map(|(_, step)| step).take(MOVES_ENDED_PER_RECORD_MAX).collect();
         (!permitted.is_empty() || !done.is_empty()).then_some(LayoutChange::Advance { permitted, done })
     }
 
@@ -165,7 +165,7 @@ impl ShardState {
     pub(super) fn can_host_replicas(&self, node: NodeId) -> bool {
         let Some(cluster) = &self.cluster else { return false };
         if node == self.identity.node {
-            return !self.store.lacks_disk_room();
+            return !self.store.lacks_disk_space();
         }
         // A node that has just stopped still counts as responsive for a moment.
         let is_connected = |links: &Links| links.connected().iter().any(|peer| peer.node == node);

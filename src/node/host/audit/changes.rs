@@ -104,7 +104,7 @@ impl PendingChange {
 }
 
 /// Logs a change that a client has made just now. Use a [`PendingChange`] if the result comes later.
-pub(crate) fn tell_changed(from: &Requester, words: &str) {
+pub(crate) fn log_change(from: &Requester, words: &str) {
     Entry::new(from, Description::new(words.to_owned())).outcomes.fill(Outcome::Done);
 }
 

@@ -30,7 +30,7 @@ fn peer(node: u32) -> Peer {
 /// A batch that another node has sent on waits.
 fn hold(congestion: &mut Congestion, node: u32, request: u64, bytes: usize) {
     let (partition, acks, batch) = (PartitionId::METADATA, Acks::All, Bytes::from(vec![0; bytes]));
-    let sent_on = SentOn::Peer { peer: peer(node), request, partition, acks, batch };
+    let sent_on = ForwardedProduce::Peer { peer: peer(node), request, partition, acks, batch };
     congestion.hold(NOW, sent_on, demand(bytes));
 }
 
@@ -42,13 +42,13 @@ fn admit(congestion: &mut Congestion, now: Mono, fits: impl FnOnce(Demand) -> bo
 fn number(who: Who) -> u32 {
     match who {
         Who::Connection(connection) => connection.slot,
-        Who::SentOn(SentOn::Peer { request, .. }) => request as u32,
-        Who::SentOn(sent_on) => panic!("{sent_on:?}"),
+        Who::ForwardedProduce(ForwardedProduce::Peer { request, .. }) => request as u32,
+        Who::ForwardedProduce(sent_on) => panic!("{sent_on:?}"),
     }
 }
 
 #[test]
-fn those_who_wait_are_served_in_the_order_of_their_coming() {
+fn waiters_are_served_in_arrival_order() {
     let mut congestion = Congestion::default();
     assert!(!congestion.must_wait(NOW, connection(0), demand(10), |_| true));
     for slot in 0..3 {
@@ -71,7 +71,7 @@ fn those_who_wait_are_served_in_the_order_of_their_coming() {
 }
 
 #[test]
-fn nobody_waits_for_ever() {
+fn no_waiter_waits_forever() {
     let mut congestion = Congestion::default();
     assert!(congestion.must_wait(NOW, connection(0), demand(10), |_| false));
     assert_eq!(congestion.deadline(), Some(NOW + TIMEOUT));
@@ -87,7 +87,7 @@ fn nobody_waits_for_ever() {
 }
 
 #[test]
-fn who_has_gone_holds_nobody_up() {
+fn disconnected_waiter_blocks_no_others() {
     let mut congestion = Congestion::default();
     for slot in 0..2 {
         assert!(congestion.must_wait(NOW, connection(slot), demand(10 - slot as usize), |_| false));
@@ -102,13 +102,13 @@ fn waiter_that_needs_no_more_capacity_requeues_with_its_next_request() {
     let later = NOW + Duration::from_secs(4);
     assert!(host.data.congestion.must_wait(NOW, connection(0), demand(10), |_| false));
     assert!(
-        !host.must_wait_for_room(later, connection(0), demand(0)),
+        !host.must_wait_for_capacity(later, connection(0), demand(0)),
         "another node leads its partition by now"
     );
     assert!(host.data.congestion.must_wait(later, connection(0), demand(20), |_| false));
     assert_eq!(host.data.congestion.deadline(), Some(later + TIMEOUT));
     assert_eq!(admit(&mut host.data.congestion, later, |first| first.bytes == 20), Some(0));
-    assert!(!host.must_wait_for_room(later, connection(0), demand(0)));
+    assert!(!host.must_wait_for_capacity(later, connection(0), demand(0)));
     assert!(
         host.data.congestion.must_wait(later, connection(0), demand(30), |_| false),
         "its turn was that of another one"
@@ -116,7 +116,7 @@ fn waiter_that_needs_no_more_capacity_requeues_with_its_next_request() {
 }
 
 #[test]
-fn what_other_nodes_have_sent_on_waits_among_the_others() {
+fn forwarded_batches_wait_in_the_same_queue() {
     let mut congestion = Congestion::default();
     assert!(!congestion.must_hold(demand(10), |_| true));
     assert!(congestion.must_hold(demand(10), |_| false));
@@ -124,18 +124,18 @@ fn what_other_nodes_have_sent_on_waits_among_the_others() {
     assert!(congestion.must_wait(NOW, connection(0), demand(10), |_| true), "it has come later");
     assert!(congestion.must_hold(demand(10), |_| true), "so have these");
     hold(&mut congestion, 2, 8, 20);
-    hold(&mut congestion, 1, 9, SENT_ON_BYTES_MAX - 30);
+    hold(&mut congestion, 1, 9, FORWARDED_BYTES_MAX - 30);
     congestion.forget_peer(peer(2));
     assert!(congestion.must_hold(demand(20), |_| false));
     assert_eq!(admit(&mut congestion, NOW, |first| first.bytes == 10), Some(7));
     assert_eq!(admit(&mut congestion, NOW, |_| true), Some(0));
     assert_eq!(admit(&mut congestion, NOW, |_| false), None);
     assert_eq!(admit(&mut congestion, NOW + TIMEOUT, |_| false), Some(9));
-    assert_eq!(congestion.sent_on_bytes, 0);
+    assert_eq!(congestion.forwarded_bytes, 0);
 }
 
 #[test]
-fn what_a_node_has_sent_on_waits_until_its_own_connection_ends() {
+fn forwarded_batches_wait_until_the_senders_own_connection_closes() {
     let of = |node| Introduction { node: NodeId(node), ports: vec![1], ..Introduction::default() };
     let address = PeerAddress { node: NodeId(2), host: "node-2".to_owned(), port: 1 };
     let mut host = ShardHost::new(config(ShardId(0), 1)).linked(Links::new(of(1), vec![address]));
@@ -155,25 +155,28 @@ fn what_a_node_has_sent_on_waits_until_its_own_connection_ends() {
     let lost = LinkEvent::Lost { peer: peer(2), loss: Loss::Closed };
     host.handle_link_event(now.mono, lost, &mut effects);
     host.poll_links(now.mono, &mut effects);
-    assert_eq!(host.data.congestion.sent_on_bytes, 10);
+    assert_eq!(host.data.congestion.forwarded_bytes, 10);
     host.handle(now, Event::Received { connection: theirs, data: Received::Lent(&[]) }, &mut effects);
-    assert_eq!(host.data.congestion.sent_on_bytes, 0);
+    assert_eq!(host.data.congestion.forwarded_bytes, 0);
 }
 
 #[test]
-fn where_too_much_was_sent_on_the_store_is_asked_first_about_what_came_first() {
+fn forwarding_overflow_offers_the_oldest_batch_to_the_store_first() {
     let mut congestion = Congestion::default();
     assert!(congestion.must_wait(NOW, connection(0), demand(10), |_| false));
     for request in 1..=3 {
-        assert!(congestion.must_hold(demand(SENT_ON_BYTES_MAX / 2), |_| true), "{request} overtakes nobody");
-        hold(&mut congestion, 1, request, SENT_ON_BYTES_MAX / 2);
+        assert!(
+            congestion.must_hold(demand(FORWARDED_BYTES_MAX / 2), |_| true),
+            "{request} overtakes nobody"
+        );
+        hold(&mut congestion, 1, request, FORWARDED_BYTES_MAX / 2);
     }
     assert_eq!(congestion.take_excess().map(number), Some(1));
     assert!(congestion.take_excess().is_none());
 }
 
 #[test]
-fn what_needs_no_room_overtakes_nothing_for_its_partition() {
+fn batch_that_needs_no_capacity_keeps_its_partition_order() {
     let mut host = ShardHost::new(config(ShardId(0), 2));
     hold(&mut host.data.congestion, 2, 7, 10);
     let now = Now { mono: NOW, wall: TimestampMs(0) };
@@ -188,8 +191,8 @@ fn what_needs_no_room_overtakes_nothing_for_its_partition() {
             batch: Bytes::new(),
             arrived: NOW,
         }];
-        host.handle_sent_by_shard(now, (ShardId(1), 8), Acks::All, batches, &mut Vec::new());
-        host.handle_sent_by_peer(now, (peer(2), 8), partition, Acks::All, &[], &mut Vec::new());
+        host.handle_forwarded_by_shard(now, (ShardId(1), 8), Acks::All, batches, &mut Vec::new());
+        host.handle_forwarded_by_peer(now, (peer(2), 8), partition, Acks::All, &[], &mut Vec::new());
         assert_eq!(host.data.congestion.waiting.len(), waiting);
     }
     assert!(host.data.congestion.admit(NOW, |_| true).is_some());
@@ -226,10 +229,10 @@ fn request_waiting_locally_and_for_another_shard_is_queued_once() {
 }
 
 #[test]
-fn all_that_waits_is_told_and_keeps_to_its_bound() {
+fn all_waiting_work_is_reported_and_bounded() {
     let mut host = ShardHost::new(config(ShardId(0), 2));
     let now = Now { mono: NOW, wall: TimestampMs(0) };
-    let half = Bytes::from(vec![0; SENT_ON_BYTES_MAX / 2]);
+    let half = Bytes::from(vec![0; FORWARDED_BYTES_MAX / 2]);
     let mut effects = Vec::new();
     for (request, answers) in [(1, 0), (2, 1), (3, 2)] {
         let batch = |place| ForwardedBatch {
@@ -244,13 +247,13 @@ fn all_that_waits_is_told_and_keeps_to_its_bound() {
         // Another node leads one of the partitions: the store needs no room for that.
         host.hold(
             now,
-            SentOn::Shard { shard: ShardId(1), request, acks: Acks::All, batches },
+            ForwardedProduce::Shard { shard: ShardId(1), request, acks: Acks::All, batches },
             demand(half.len()),
             &mut effects,
         );
         assert_eq!(effects.len(), answers, "what came first is answered");
         let ShardReport::Stats(stats) = host.report(Question::Stats) else { panic!("asked for them") };
         let told = stats.memory.into_iter().find(|held| held.owner == "waiting_batches").unwrap();
-        assert_eq!((told.bytes, told.bytes_max), (2 * half.len() as u64, Some(SENT_ON_BYTES_MAX as u64)));
+        assert_eq!((told.bytes, told.bytes_max), (2 * half.len() as u64, Some(FORWARDED_BYTES_MAX as u64)));
     }
 }

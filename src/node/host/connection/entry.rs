@@ -15,7 +15,7 @@ impl Connection {
     }
 
     /// Requires the client to log in before it is served. Call this before anything is received.
-    pub(crate) fn demand_login(&mut self) {
+    pub(crate) fn require_login(&mut self) {
         self.admission.is_needed = true;
         if self.phase == Phase::Serving {
             self.phase = Phase::LoggingIn;
@@ -50,7 +50,7 @@ impl Connection {
         self.admission.session = session;
         let client = Requester { user, is_node_itself: true, ..self.client.clone() };
         self.client = match address {
-            Some(address) => client.asking_for(address),
+            Some(address) => client.on_behalf_of_address(address),
             None => client,
         };
         self.let_in();

@@ -59,7 +59,7 @@ fn describe(client: &mut Client, filter: &DeleteAclsFilter<'_>) -> Vec<(String, 
 }
 
 #[test]
-fn permissions_are_made_told_and_deleted_as_with_kafka() {
+fn acls_are_created_described_and_deleted_as_in_kafka() {
     let mut client = Client::permitted(2, &[]);
     client.permit(&[], Some(true));
     let prefix = AclCreation { resource_pattern_type: BEGINNING, ..creation(2, "ord", 4) };
@@ -100,7 +100,7 @@ fn permissions_are_made_told_and_deleted_as_with_kafka() {
 }
 
 #[test]
-fn what_cannot_be_permitted_is_refused_in_kafkas_words_and_all_else_is_done() {
+fn invalid_acls_are_refused_with_kafkas_messages_and_the_rest_are_created() {
     let mut client = Client::permitted(1, &[]);
     client.permit(&[], Some(true));
     let good = || creation(2, "orders", 3);
@@ -128,7 +128,7 @@ fn what_cannot_be_permitted_is_refused_in_kafkas_words_and_all_else_is_done() {
 }
 
 #[test]
-fn very_many_are_told_and_deleted() {
+fn very_many_acls_are_described_and_deleted() {
     let mut client = Client::permitted(1, &[]);
     client.permit(&[], Some(true));
     let names: Vec<String> = (0..2 * CHANGED_MAX + 1).map(|number| format!("topic-{number:05}")).collect();
@@ -143,7 +143,7 @@ fn very_many_are_told_and_deleted() {
 }
 
 #[test]
-fn where_nobody_can_log_in_there_are_none() {
+fn there_are_no_acls_without_authentication() {
     let mut client = Client::new(1);
     let off = KafkaError::SecurityDisabled;
     let told = create(&mut client, vec![creation(2, "orders", 3)]);
@@ -157,7 +157,7 @@ fn where_nobody_can_log_in_there_are_none() {
 }
 
 #[test]
-fn who_creates_a_topic_sees_its_settings_only_if_that_is_permitted() {
+fn topic_creator_sees_the_settings_only_with_permission() {
     let orders = Resource::topic("orders");
     let mut client = Client::permitted(1, &[(Operation::Create, orders)]);
     let told = |client: &mut Client| {

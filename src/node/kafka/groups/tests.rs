@@ -83,7 +83,7 @@ fn requesting_the_offsets_topic_before_the_first_group_returns_it() {
 }
 
 #[test]
-fn offsets_of_partitions_that_there_are_not_cannot_be_deleted() {
+fn offsets_of_nonexistent_partitions_cannot_be_deleted() {
     let mut client = Client::new(2);
     client.create("orders", 2);
     assert_eq!(commit(&mut client, "billing", "orders", 1, 42), KafkaError::None);
@@ -104,7 +104,7 @@ fn offsets_of_partitions_that_there_are_not_cannot_be_deleted() {
 }
 
 #[test]
-fn committed_offsets_are_told_in_every_version() {
+fn committed_offsets_are_returned_in_every_version() {
     let mut client = Client::new(2);
     client.create("orders", 2);
     assert_eq!(commit(&mut client, "billing", "orders", 1, 42), KafkaError::None);
@@ -129,7 +129,7 @@ fn committed_offsets_are_told_in_every_version() {
 }
 
 #[test]
-fn who_commits_for_a_group_that_is_gone_is_told_what_its_version_understands() {
+fn commit_for_a_missing_group_gets_the_error_its_version_understands() {
     let mut client = Client::new(2);
     client.create("orders", 1);
     assert_eq!(commit(&mut client, "billing", "orders", 0, 1), KafkaError::None);
@@ -203,7 +203,7 @@ fn a_protocol_that_a_member_names_twice_is_chosen_all_the_same() {
 }
 
 #[test]
-fn a_node_that_has_not_heard_of_its_cluster_does_not_say_that_nothing_was_committed() {
+fn node_out_of_contact_with_its_cluster_does_not_report_no_committed_offsets() {
     let mut client = Client::new(1);
     let this = Introduction { node: NodeId(1), ..Introduction::default() };
     client.node = TestNode::new(1, |host| {
@@ -225,7 +225,7 @@ fn a_node_that_has_not_heard_of_its_cluster_does_not_say_that_nothing_was_commit
 }
 
 #[test]
-fn a_consumer_is_not_told_that_there_is_no_topic_of_which_its_coordinator_has_yet_to_learn() {
+fn topic_that_the_coordinator_does_not_know_yet_is_not_reported_missing() {
     let mut client = Client::new(1);
     let this = Introduction { node: NodeId(1), ..Introduction::default() };
     client.node = TestNode::new(1, |host| {

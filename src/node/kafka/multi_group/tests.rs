@@ -62,7 +62,7 @@ fn turns_until_answer(client: &mut Client, connection: ConnectionId) -> usize {
 }
 
 #[test]
-fn all_groups_are_listed_by_name_in_many_turns() {
+fn all_groups_are_listed_by_name_over_many_iterations() {
     for shards in [1, 3] {
         let mut client = node(shards);
         let connection = client.connection(0);
@@ -125,7 +125,7 @@ fn requests_after_a_long_request_run_only_when_it_is_complete() {
 }
 
 #[test]
-fn nothing_more_is_asked_for_a_client_that_has_gone() {
+fn no_more_groups_are_queried_after_the_client_disconnects() {
     let mut client = node(1);
     let connection = client.connection(0);
     let names = names();

@@ -301,7 +301,8 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
     tell!("Metadata, no topic", 9, by_name(none), MetadataResponse<'_>);
     tell!("Metadata by id", 12, metadata(None, id), MetadataResponse<'_>);
     let all = MetadataRequest { topics: None, ..Default::default() };
-    results.push(("Metadata of all", is_told(&ask!(broker, false, 9, all, MetadataResponse<'_>), orders)));
+    results
+        .push(("Metadata of all", is_reported(&ask!(broker, false, 9, all, MetadataResponse<'_>), orders)));
 
     results.push(("OffsetCommit", commit(broker, false, orders)));
     results.push(("OffsetCommit, no topic", commit(broker, false, none)));
@@ -314,7 +315,7 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
     tell!("OffsetFetch", 8, offsets(Some(orders)), offset_fetch::OffsetFetchResponse<'_>);
     tell!("OffsetFetch, no topic", 8, offsets(Some(none)), offset_fetch::OffsetFetchResponse<'_>);
     let all = ask!(broker, false, 8, offsets(None), offset_fetch::OffsetFetchResponse<'_>);
-    results.push(("OffsetFetch of all", format!("{} {}", summary(&all), is_told(&all, orders))));
+    results.push(("OffsetFetch of all", format!("{} {}", summary(&all), is_reported(&all, orders))));
     let topics = vec![offset_fetch::OffsetFetchRequestTopic { name: orders, partition_indexes: vec![0] }];
     let one =
         offset_fetch::OffsetFetchRequest { group_id: billing, topics: Some(topics), ..Default::default() };
@@ -357,7 +358,7 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
     tell!("DescribeGroups", 5, describe, describe_groups::DescribeGroupsResponse<'_>);
     let list = list_groups::ListGroupsRequest::default();
     let list = ask!(broker, false, 4, list, list_groups::ListGroupsResponse<'_>);
-    results.push(("ListGroups", format!("{} {}", summary(&list), is_told(&list, billing))));
+    results.push(("ListGroups", format!("{} {}", summary(&list), is_reported(&list, billing))));
 
     let beat = |topics| consumer_group_heartbeat::ConsumerGroupHeartbeatRequest {
         group_id: readers,
@@ -489,7 +490,7 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
     tell!("DescribeTopicPartitions", 0, describe(named(orders)), Partitions<'_>);
     tell!("DescribeTopicPartitions, no topic", 0, describe(named(none)), Partitions<'_>);
     let all = ask!(broker, false, 0, describe(vec![]), Partitions<'_>);
-    results.push(("DescribeTopicPartitions of all", is_told(&all, orders)));
+    results.push(("DescribeTopicPartitions of all", is_reported(&all, orders)));
 
     let describe = describe_acls::DescribeAclsRequest {
         resource_type_filter: 2,
@@ -535,13 +536,13 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
     type Deleted<'a> = delete_topics::DeleteTopicsResponse<'a>;
     tell!("DeleteTopics, no topic", 6, delete(Some(none), TopicId::default()), Deleted<'_>);
     let deleted = ask!(broker, false, 6, delete(None, id), Deleted<'_>);
-    results.push(("DeleteTopics by id", format!("{} {}", summary(&deleted), is_told(&deleted, orders))));
+    results.push(("DeleteTopics by id", format!("{} {}", summary(&deleted), is_reported(&deleted, orders))));
     tell!("DeleteTopics", 6, delete(Some(orders), TopicId::default()), Deleted<'_>);
     results
 }
 
 /// Reports whether a response mentions `name`.
-fn is_told(answer: &str, name: &str) -> String {
+fn is_reported(answer: &str, name: &str) -> String {
     if answer.contains(&format!("{name:?}")) { "names it".to_owned() } else { "does not name it".to_owned() }
 }
 

@@ -44,7 +44,7 @@ fn every_api_responds_like_kafka_with_and_without_each_permission() {
 }
 
 #[test]
-fn what_a_row_does_not_speak_of_is_permitted_to_nobody() {
+fn operations_not_listed_in_a_row_are_denied_to_everyone() {
     let needs = Needs::GroupsAndTopics(Operation::Read, Operation::Describe);
     assert_eq!(needs.of(Kind::Group), Some(Operation::Read));
     assert_eq!(needs.of(Kind::Topic), Some(Operation::Describe));

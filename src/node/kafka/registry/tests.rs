@@ -12,7 +12,7 @@ use ringmain_wire::kafka::{
 use super::*;
 use crate::host::audit::testing::{add_second_node, lines_after_hanging_up, node, take_lines};
 use crate::kafka::describe_configs::{GROUP, TOPIC};
-use crate::kafka::elect_leaders::poll_electing;
+use crate::kafka::elect_leaders::poll_pending_elections;
 use crate::kafka::testing::{Client, batch};
 
 #[test]
@@ -240,7 +240,7 @@ impl AuditedNode {
         };
         self.expect(&elect, &[]);
         let now = self.client.node.now.mono;
-        poll_electing(self.client.node.shard_mut(1), now);
+        poll_pending_elections(self.client.node.shard_mut(1), now);
         let line = r#"may have changed: preferred leaders elected: shared/0 user="ann" client=127.0.0.1"#;
         assert_eq!(take_lines(), [line]);
         self.tried.insert(Api::ElectLeaders);
@@ -248,7 +248,7 @@ impl AuditedNode {
 }
 
 #[test]
-fn every_audited_api_writes_its_lines_although_the_client_hangs_up() {
+fn every_audited_api_writes_its_lines_even_if_the_client_disconnects() {
     let mut client = Client::new(1);
     client.node = node(2);
     let mut audited = AuditedNode { client, tried: BTreeSet::new() };

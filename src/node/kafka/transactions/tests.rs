@@ -190,7 +190,7 @@ fn produce(index: i32, batch: &[u8]) -> ProduceRequest<'_> {
 }
 
 #[test]
-fn a_client_that_does_not_ask_twice_finds_the_log_of_groups_there() {
+fn client_that_does_not_retry_finds_the_offsets_topic_ready() {
     let mut producer = Producer::new(false);
     assert_eq!(producer.init_in(1), FINE);
     assert_eq!(producer.commit_offset(7), FINE);
@@ -269,7 +269,7 @@ fn a_batch_that_has_overtaken_the_first_of_its_transaction_is_not_stored() {
 }
 
 #[test]
-fn a_transaction_that_is_left_ends_by_itself_and_its_producer_is_fenced() {
+fn abandoned_transaction_times_out_and_its_producer_is_fenced() {
     for is_new in [false, true] {
         let mut producer = Producer::new(is_new);
         producer.produce(0, 0);

@@ -148,7 +148,7 @@ fn commit() -> CommitOffsetsRequest {
 }
 
 #[test]
-fn every_audited_api_writes_its_line_although_the_client_hangs_up() {
+fn every_audited_api_writes_its_line_even_if_the_client_disconnects() {
     let mut audited = Audited { node: node(2), tried: BTreeSet::new() };
     audited.topics();
     audited.groups();

@@ -13,7 +13,7 @@ use crate::boot::{BootError, LogName, SUPERBLOCK};
 
 impl Verifier<'_> {
     /// Reports log damage, torn tails and the partitions that open read-only.
-    pub(super) fn tell_logs(&mut self, found: &LogReport, living: &Living) -> Result<(), Stopped> {
+    pub(super) fn report_logs(&mut self, found: &LogReport, living: &Living) -> Result<(), Stopped> {
         for (log, rot) in &found.report.rot {
             self.report_corruption(*log, rot, living)?;
         }
@@ -26,7 +26,7 @@ impl Verifier<'_> {
             self.tell(finding.at(mended.position))?;
         }
         for (log, cut) in &found.report.cuts {
-            self.tell_cut(*log, cut)?;
+            self.report_cut(*log, cut)?;
         }
         if let Err(error) = &found.topics {
             let path = partition_directory(PartitionId::METADATA);
@@ -76,7 +76,7 @@ impl Verifier<'_> {
         }
     }
 
-    fn tell_cut(&mut self, log: LogName, cut: &Cut) -> Result<(), Stopped> {
+    fn report_cut(&mut self, log: LogName, cut: &Cut) -> Result<(), Stopped> {
         let Cut { first, groups_complete, groups_damaged, blocks_unknown, .. } = cut;
         let meaning = format!(
             "the log ends before group {first}: the next start removes what follows, from unfinished writes or an earlier use \
@@ -87,7 +87,7 @@ impl Verifier<'_> {
     }
 
     /// Reports an error that would stop boot. Nothing further can be checked.
-    pub(super) fn tell_refusal(&mut self, error: &BootError) -> Result<(), Stopped> {
+    pub(super) fn report_refusal(&mut self, error: &BootError) -> Result<(), Stopped> {
         let meaning =
             format!("{error}; no broker starts on the directory, and the rest of it was not checked");
         let refused = |path: &str| Finding::new(FindingKind::Refused, path, meaning.clone());

@@ -19,7 +19,7 @@ fn check_damage_stays(mut memory: Memory) {
 }
 
 #[test]
-fn a_start_names_the_topics_of_what_is_damaged() {
+fn boot_names_the_topics_of_damaged_partitions() {
     let mut memory = sample();
     let log = memory.0.get_mut(&log_path()).unwrap();
     let needle = b"in the log";
@@ -37,7 +37,7 @@ fn a_start_names_the_topics_of_what_is_damaged() {
 }
 
 #[test]
-fn a_log_file_that_is_gone_from_the_middle_is_told_and_a_start_is_made() {
+fn log_file_missing_from_the_middle_is_reported_and_boot_succeeds() {
     let mut memory = sample_of(2);
     memory.write(&file_of_shard_1(2), 0, &[0; BLOCK_BYTES]).unwrap();
     let Finding { kind, path, position, .. } = damage(&memory);
@@ -46,7 +46,7 @@ fn a_log_file_that_is_gone_from_the_middle_is_told_and_a_start_is_made() {
 }
 
 #[test]
-fn what_stood_in_a_log_file_that_was_gone_counts_when_it_is_back() {
+fn contents_of_a_missing_log_file_count_once_it_is_restored() {
     let mut memory = sample_of(2);
     let mut commit = GroupCommit::new(GroupCommitConfig {
         group_bytes_max: BLOCK_BYTES,
@@ -141,7 +141,7 @@ fn without_floor(log: LogId, has_vote: bool) -> Memory {
 }
 
 #[test]
-fn a_lost_floor_does_not_make_a_log_miss_the_files_that_it_let_go() {
+fn lost_truncation_point_does_not_make_released_files_look_missing() {
     let options = BootOptions { shards: 2, ..OPTIONS };
     let booted = boot(&mut without_floor(LogId(1), false), options, &mut |_| ()).unwrap();
     assert_eq!(booted.report.rot.len(), 1, "{:?}", booted.report.rot);
@@ -154,7 +154,7 @@ fn a_lost_floor_does_not_make_a_log_miss_the_files_that_it_let_go() {
 }
 
 #[test]
-fn a_log_that_is_gone_does_not_outdate_what_former_ones_say_of_the_topics() {
+fn missing_log_does_not_invalidate_the_topics_in_previous_logs() {
     let options = BootOptions { shards: 2, ..OPTIONS };
     // The last log before it has let a file go.
     let mut memory = without_floor(LogId(1), false);
@@ -207,7 +207,7 @@ fn groups_that_waited_for_a_sync_are_made_durable_by_one() {
 }
 
 #[test]
-fn a_block_of_a_log_that_the_disk_does_not_give_costs_what_stood_in_it() {
+fn unreadable_log_block_loses_only_its_contents() {
     let mut memory = sample();
     // The first group has the topics, the last one but one the only record of partition 1.
     let blocks = memory.0[&log_path()].chunks(BLOCK_BYTES).filter(|block| parse(block, SALT).is_ok()).count();
@@ -240,7 +240,7 @@ fn where_the_log_has_lost_every_topic_no_record_is_removed() {
 }
 
 #[test]
-fn an_end_of_the_log_that_a_loss_of_power_made_unreadable_costs_nothing_else() {
+fn log_end_made_unreadable_by_power_loss_loses_nothing_else() {
     let mut memory = sample();
     let blocks = memory.0[&log_path()].chunks(BLOCK_BYTES).filter(|block| parse(block, SALT).is_ok()).count();
     memory.1.insert((log_path(), ((blocks - 1) * BLOCK_BYTES) as u64));
@@ -269,7 +269,7 @@ fn one_wrong_bit_in_the_newest_header_costs_nothing_and_is_put_right() {
 }
 
 #[test]
-fn of_two_copies_one_is_enough_where_the_disk_does_not_give_the_other() {
+fn one_of_two_copies_suffices_if_the_other_is_unreadable() {
     let mut memory = sample();
     // One more start notes where the log ends: both copies of the checkpoint are written then.
     boot(&mut memory, OPTIONS, &mut |_| ()).unwrap();
@@ -287,7 +287,7 @@ fn of_two_copies_one_is_enough_where_the_disk_does_not_give_the_other() {
 }
 
 #[test]
-fn each_copy_of_the_superblock_knows_the_start_that_has_logged_last() {
+fn each_superblock_copy_records_the_last_generation_that_logged() {
     for position in [0, 4096] {
         let mut memory = sample();
         memory.1.insert((SUPERBLOCK.to_owned(), position));
@@ -298,7 +298,7 @@ fn each_copy_of_the_superblock_knows_the_start_that_has_logged_last() {
 }
 
 #[test]
-fn each_copy_of_the_checkpoint_says_that_former_logs_may_be_gone() {
+fn each_checkpoint_copy_records_that_previous_logs_may_be_gone() {
     for written in [2, 1] {
         let mut memory = sample();
         let mut former = boot(&mut memory, OPTIONS, &mut |_| ()).unwrap().former_logs;

@@ -24,7 +24,7 @@ use super::directory::{DirectoryError, LOST_AND_FOUND, ReadDirectory};
 use super::disk::START_RESERVE;
 use super::logs::CHECKPOINT;
 use super::replay::{FoundLogs, Replayed, find_logs, replay_logs};
-use super::segments::{Found, Left, check, find_unnamed, names};
+use super::segments::{Found, Left, check, find_unreferenced, names};
 use super::{BootError, SUPERBLOCK, distribute, read_catalog};
 use segments::SegmentReader;
 
@@ -123,21 +123,21 @@ impl Verifier<'_> {
         let Some(known) = self.read_checkpoint()? else { return Ok(()) };
         let (found, replayed) = match self.replay(&superblock, &known) {
             Ok(replayed) => replayed,
-            Err(error) => return self.tell_refusal(&error),
+            Err(error) => return self.report_refusal(&error),
         };
         for path in found.unneeded {
             self.tell(unnamed(path, "a log that is no longer needed: the next start removes it"))?;
         }
         let (living, report) = match self.find_living(superblock.node_id, replayed) {
             Ok(found) => found,
-            Err(error) => return self.tell_refusal(&error),
+            Err(error) => return self.report_refusal(&error),
         };
-        self.tell_logs(&report, &living)?;
+        self.report_logs(&report, &living)?;
         let mut reader = SegmentReader::default();
         for partition in living.values() {
             self.check_partition(partition, &mut reader)?;
         }
-        self.check_unnamed(&living)
+        self.check_unreferenced(&living)
     }
 
     fn tell(&mut self, finding: Finding) -> Result<(), Stopped> {
@@ -154,7 +154,7 @@ impl Verifier<'_> {
         (self.tell)(Finding { topic, ..finding })
     }
 
-    fn tell_unreadable(&mut self, path: &str, error: &DirectoryError) -> Result<(), Stopped> {
+    fn report_unreadable(&mut self, path: &str, error: &DirectoryError) -> Result<(), Stopped> {
         self.tell(Finding::new(FindingKind::Unreadable, path, error.to_string()))
     }
 
@@ -168,7 +168,7 @@ impl Verifier<'_> {
                 }
                 Ok(())
             }
-            Err(error) => self.tell_unreadable("", &error),
+            Err(error) => self.report_unreadable("", &error),
         }
     }
 
@@ -211,12 +211,12 @@ impl Verifier<'_> {
     }
 
     /// Reports unreferenced partition files and directories.
-    fn check_unnamed(&mut self, living: &Living) -> Result<(), Stopped> {
+    fn check_unreferenced(&mut self, living: &Living) -> Result<(), Stopped> {
         let is_named =
             |id: PartitionId, segment| living.get(&id).is_some_and(|partition| names(partition, segment));
-        let Found { unnamed: found, left } = match find_unnamed(self.directory, &is_named) {
+        let Found { unnamed: found, left } = match find_unreferenced(self.directory, &is_named) {
             Ok(found) => found,
-            Err(error) => return self.tell_refusal(&error),
+            Err(error) => return self.report_refusal(&error),
         };
         for Left { partition, path, why } in left {
             let finding = unnamed(path, &format!("{why}: a start leaves it alone"));
@@ -254,7 +254,7 @@ fn unnamed(path: impl Into<String>, meaning: &str) -> Finding {
 }
 
 /// Returns the path used for a finding about a partition as a whole.
-fn describe_place(partition: &Partition) -> String {
+fn partition_path(partition: &Partition) -> String {
     partition_directory(partition.id())
 }
 

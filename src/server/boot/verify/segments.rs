@@ -8,7 +8,7 @@ use ringmain_wal::state::{SegmentExtent, SharedFile};
 use ringmain_wire::batch::{BatchError, BatchHeader, HEADER_BYTES};
 use ringmain_wire::ids::Offset;
 
-use super::{Finding, FindingKind, Stopped, Verifier, describe_place};
+use super::{Finding, FindingKind, Stopped, Verifier, partition_path};
 use crate::boot::directory::{DirectoryError, ReadDirectory};
 
 /// Bytes read at a time, unless a single batch is larger.
@@ -101,7 +101,7 @@ impl Verifier<'_> {
             return Ok(());
         }
         let meaning = format!("the records {from} to {} lie in no segment and in no log", to.get() - 1);
-        let finding = Finding::new(FindingKind::RecordsMissing, describe_place(partition), meaning);
+        let finding = Finding::new(FindingKind::RecordsMissing, partition_path(partition), meaning);
         self.tell(finding.of(partition.id()))
     }
 
@@ -123,7 +123,7 @@ impl Verifier<'_> {
                 return self
                     .tell(Finding::new(FindingKind::SegmentMissing, path, meaning).of(partition.id()));
             }
-            Err(error) => return self.tell_unreadable(&path, &error),
+            Err(error) => return self.report_unreadable(&path, &error),
         }
         let part = match extent.shared {
             Some(file) => match self.check_tables(&Segment { partition, extent, path: &path }, file)? {
@@ -140,7 +140,7 @@ impl Verifier<'_> {
             let wanted = cursor.needed_bytes.max(CHUNK_BYTES).min(left);
             let bytes = match reader.read(self.directory, (&path, part.as_ref()), cursor.position, wanted) {
                 Ok(bytes) => bytes,
-                Err(error) => return self.tell_unreadable(&path, &error),
+                Err(error) => return self.report_unreadable(&path, &error),
             };
             let chunk = Chunk { bytes, is_last: wanted == left || bytes.len() < wanted };
             match self.check_piece(&segment, &chunk, cursor)? {
@@ -164,7 +164,7 @@ impl Verifier<'_> {
                     Some(part) => found = Some(part),
                     None => damaged.push(position),
                 },
-                Err(error) => self.tell_unreadable(path, &error)?,
+                Err(error) => self.report_unreadable(path, &error)?,
             }
         }
         for position in damaged {
@@ -191,11 +191,11 @@ impl Verifier<'_> {
             ],
             // The broker writes the index in the background.
             Ok(None) => return Ok(()),
-            Err(error) => return self.tell_unreadable(&index_path, &error),
+            Err(error) => return self.report_unreadable(&index_path, &error),
         };
         let read = match self.directory.read(&index_path, 0, &mut file) {
             Ok(read) => read,
-            Err(error) => return self.tell_unreadable(&index_path, &error),
+            Err(error) => return self.report_unreadable(&index_path, &error),
         };
         let finding = match Index::decode(&file[..read]) {
             Err(damage) => {
@@ -235,7 +235,7 @@ impl Verifier<'_> {
             match segment.why_misplaced(&batch.header) {
                 Some(reason) => {
                     before = None;
-                    self.tell_batch(segment, position, &batch.header, &reason)?;
+                    self.report_batch(segment, position, &batch.header, &reason)?;
                 }
                 None => {
                     self.summary.segment_batches += 1;
@@ -267,7 +267,7 @@ impl Verifier<'_> {
             }) => {
                 // The position of the next batch is known, though unverified, and that batch may start at any offset.
                 if let Ok(header) = BatchHeader::parse(rest) {
-                    self.tell_batch(segment, position, &header, &reason.to_string())?;
+                    self.report_batch(segment, position, &header, &reason.to_string())?;
                     let position = position + u64::from(header.length);
                     let next = Cursor { position, expected: None, needed_bytes: HEADER_BYTES, crc: None };
                     let goes_on = position < segment.extent.bytes;
@@ -283,7 +283,7 @@ impl Verifier<'_> {
         Ok(Progress::Over)
     }
 
-    fn tell_batch(
+    fn report_batch(
         &mut self,
         segment: &Segment<'_>,
         position: u64,

@@ -240,7 +240,7 @@ fn damage(memory: &Memory) -> Finding {
 }
 
 #[test]
-fn what_is_sound_is_counted() {
+fn intact_data_is_counted() {
     let (findings, summary) = verified(&sample());
     assert_eq!(findings, []);
     assert!(summary.is_sound());
@@ -280,7 +280,7 @@ fn logs_and_partitions_may_have_disks_of_their_own() {
 }
 
 #[test]
-fn without_the_log_of_its_topics_no_start_is_made_and_nothing_is_removed() {
+fn boot_fails_and_removes_nothing_without_the_metadata_log() {
     let mut memory = sample();
     memory.0.remove(&log_path());
     let (findings, _) = verified(&memory);
@@ -299,7 +299,7 @@ fn without_the_log_of_its_topics_no_start_is_made_and_nothing_is_removed() {
 }
 
 #[test]
-fn with_the_log_of_a_shard_its_partitions_are_not_taken_for_empty_and_their_files_stay() {
+fn partitions_of_a_lost_shard_log_are_not_taken_for_empty_and_keep_their_files() {
     let mut memory = sample_of(2);
     assert_eq!(verified(&memory).0, []);
     memory.0.remove(&log_file_name(Generation(1), LogId(1), 0));
@@ -394,7 +394,7 @@ fn a_directory_with_data_is_not_taken_for_a_new_one() {
 }
 
 #[test]
-fn every_byte_of_a_segment_that_counts_is_proved() {
+fn every_relevant_byte_of_a_segment_is_verified() {
     let memory = sample();
     let bytes = verified(&memory).1.segment_bytes as usize;
     let second = batch(0, 3, b"settled").len();
@@ -414,7 +414,7 @@ fn every_byte_of_a_segment_that_counts_is_proved() {
 }
 
 #[test]
-fn an_index_file_is_told_that_is_damaged_or_disagrees_with_intact_batches() {
+fn index_file_that_is_damaged_or_disagrees_with_intact_batches_is_reported() {
     let mut memory = sample();
     let path = index_file_name(partition(0), Offset(0));
     let bytes = verified(&memory).1.segment_bytes as usize;
@@ -445,7 +445,7 @@ fn an_index_file_is_told_that_is_damaged_or_disagrees_with_intact_batches() {
 }
 
 #[test]
-fn every_byte_of_a_log_that_counts_is_proved() {
+fn every_relevant_byte_of_a_log_is_verified() {
     let memory = sample();
     let log = &memory.0[&log_path()];
     let mut counted = 0;
@@ -474,7 +474,7 @@ fn every_byte_of_a_log_that_counts_is_proved() {
 }
 
 #[test]
-fn a_batch_lost_from_the_log_is_told_with_its_partition() {
+fn batch_lost_from_the_log_is_reported_with_its_partition() {
     let mut memory = sample();
     let log = memory.0.get_mut(&log_path()).unwrap();
     let needle = b"in the log";
@@ -489,7 +489,7 @@ fn a_batch_lost_from_the_log_is_told_with_its_partition() {
 }
 
 #[test]
-fn a_damaged_copy_is_told_although_the_other_one_serves() {
+fn damaged_copy_is_reported_although_the_other_one_is_usable() {
     let mut memory = sample();
     // One more start notes where the log ends: both copies of the checkpoint are written then.
     boot(&mut memory, OPTIONS, &mut |_| ()).unwrap();
@@ -505,7 +505,7 @@ fn a_damaged_copy_is_told_although_the_other_one_serves() {
 }
 
 #[test]
-fn files_that_are_gone_cut_or_nobodys_are_told() {
+fn missing_truncated_or_orphaned_files_are_reported() {
     let mut gone = sample();
     gone.0.remove(&segment_path());
     let (findings, summary) = verified(&gone);
@@ -541,7 +541,7 @@ fn files_that_are_gone_cut_or_nobodys_are_told() {
 }
 
 #[test]
-fn records_between_segments_are_missed() {
+fn records_missing_between_segments_are_reported() {
     let extent = |base: i64, end: i64| SegmentExtent {
         base: Offset(base),
         end: Offset(end),
@@ -574,7 +574,7 @@ fn records_between_segments_are_missed() {
 }
 
 #[test]
-fn whoever_has_heard_enough_ends_it() {
+fn caller_can_stop_verification_early() {
     let mut memory = sample();
     memory.0.get_mut(SUPERBLOCK).unwrap()[20] ^= 1;
     let mut told = 0;

@@ -22,7 +22,7 @@ use ringmain_node::traces::otlp::Encoder;
 use ringmain_node::traces::{ExportCounts, Outlet, Span};
 
 /// How often the queue is drained.
-const EXPORTED_EVERY: Duration = Duration::from_millis(500);
+const EXPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// The queue holds this many seconds of spans at the maximum rate.
 const QUEUED_SECONDS: usize = 4;
 /// Maximum number of spans in one request.
@@ -110,7 +110,7 @@ impl Export {
     async fn run(mut self) {
         let mut is_running = true;
         while is_running {
-            is_running = self.pause(EXPORTED_EVERY).await;
+            is_running = self.pause(EXPORT_INTERVAL).await;
             let mut is_full = true;
             while is_full {
                 let spans: Vec<Span> = self.queue.try_iter().take(SPANS_MAX).collect();

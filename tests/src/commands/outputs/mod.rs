@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use self::documents::lost_field;
-use self::steady::Steady;
+use self::steady::OutputNormalizer;
 use self::transcript::{Exchange, Transcript};
 use super::error::CommandsError;
 use super::place::Place;
@@ -22,7 +22,7 @@ use crate::broker::Broker;
 
 /// What to do with outdated transcripts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Untrue {
+pub enum OnMismatch {
     /// Report them and fail the run.
     Told,
     /// Rewrite them, unless a JSON document has lost a field.
@@ -42,7 +42,7 @@ pub struct OutputsReport {
 ///
 /// # Errors
 /// Fails if a trial cannot be run, or if a machine-readable document has lost a field.
-pub fn run(on_mismatch: Untrue, only: Option<&str>) -> Result<OutputsReport, CommandsError> {
+pub fn run(on_mismatch: OnMismatch, only: Option<&str>) -> Result<OutputsReport, CommandsError> {
     let mut report = OutputsReport::default();
     let is_wanted =
         |path: &PathBuf| only.is_none_or(|only| path.file_stem().is_some_and(|name| name == only));
@@ -55,7 +55,7 @@ pub fn run(on_mismatch: Untrue, only: Option<&str>) -> Result<OutputsReport, Com
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let kept = Transcript::parse(&text)
             .map_err(|problem| CommandsError::broken(format!("{name}: {problem}")))?;
-        let said = rehearse(&kept)?;
+        let said = rerun_transcript(&kept)?;
         report.commands += kept.exchanges().count();
         for (kept, said) in kept.exchanges().zip(said.exchanges()) {
             if let Some(field) =
@@ -66,11 +66,11 @@ pub fn run(on_mismatch: Untrue, only: Option<&str>) -> Result<OutputsReport, Com
                     kept.command
                 )));
             }
-            if on_mismatch == Untrue::Told && !documents::is_kept(kept, said) {
+            if on_mismatch == OnMismatch::Told && !documents::is_kept(kept, said) {
                 report.differences.push(format!("{name}: expected\n{kept}but it was\n{said}"));
             }
         }
-        if on_mismatch == Untrue::Written {
+        if on_mismatch == OnMismatch::Written {
             fs::write(&path, said.to_string()).map_err(CommandsError::io("writing a transcript"))?;
         }
     }
@@ -92,7 +92,7 @@ fn transcripts() -> Result<Vec<PathBuf>, CommandsError> {
 }
 
 /// Reruns a transcript's commands and returns a transcript of their current output.
-fn rehearse(kept: &Transcript) -> Result<Transcript, CommandsError> {
+fn rerun_transcript(kept: &Transcript) -> Result<Transcript, CommandsError> {
     let place = Place::make()?;
     let mut serve = Command::new(place.program());
     serve.args(["serve", "--data-dir", "data", "--shards", "1", "--native", "127.0.0.1:0"]);
@@ -101,7 +101,7 @@ fn rehearse(kept: &Transcript) -> Result<Transcript, CommandsError> {
         tempfile::tempdir_in("/dev/shm").map_err(CommandsError::io("making a directory in memory"))?;
     let memory_path = memory.path().display().to_string();
     let process_id = broker.process_id().as_raw_nonzero().to_string();
-    let steady = Steady::in_place_of(&[
+    let steady = OutputNormalizer::in_place_of(&[
         (broker.address().to_string(), "BROKER"),
         (format!("process {process_id}"), "process PID"),
         (place.work().display().to_string(), "DIR"),

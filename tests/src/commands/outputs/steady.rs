@@ -11,11 +11,11 @@ const TIME_DIGITS: usize = 13;
 
 /// Replaces variable output with placeholders.
 #[derive(Clone, Debug)]
-pub(super) struct Steady {
+pub(super) struct OutputNormalizer {
     names: Vec<(String, &'static str)>,
 }
 
-impl Steady {
+impl OutputNormalizer {
     /// Creates a normalizer that replaces each given text with its name, in addition to the values recognized by their form.
     pub(super) fn in_place_of(names: &[(String, &'static str)]) -> Self {
         Self { names: names.to_vec() }
@@ -55,7 +55,7 @@ impl Steady {
         let named = self.names.iter().fold(text.to_owned(), |text, (from, to)| put_name(&text, from, to));
         let mut steady = String::with_capacity(named.len());
         let mut rest = named.as_str();
-        if let Some(logged) = behind_log_time(rest) {
+        if let Some(logged) = strip_log_time(rest) {
             steady.push_str("TIME");
             rest = logged;
         }
@@ -89,7 +89,7 @@ fn put_name(text: &str, from: &str, to: &str) -> String {
 }
 
 /// Returns the rest of a log line after its leading timestamp.
-fn behind_log_time(line: &str) -> Option<&str> {
+fn strip_log_time(line: &str) -> Option<&str> {
     let (time, logged) = line.split_once(' ')?;
     let is_time = time.len() == "2026-01-31T12:00:00.000000Z".len() && time.ends_with('Z');
     (is_time && time.starts_with("20")).then_some(&line[line.len() - logged.len() - 1..])
@@ -126,7 +126,7 @@ mod tests {
 
     fn steady(line: &str) -> String {
         let names = [("127.0.0.1:4711".to_owned(), "BROKER"), ("process 7216".to_owned(), "process PID")];
-        let steady = Steady::in_place_of(&names);
+        let steady = OutputNormalizer::in_place_of(&names);
         steady.lines(line.as_bytes()).join("\n")
     }
 

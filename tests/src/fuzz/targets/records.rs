@@ -32,7 +32,7 @@ pub(in crate::fuzz) fn run(input: &[u8]) -> Verdict {
             assert_rebuilt(records);
         }
     }
-    assert_lent(input, &read);
+    assert_borrowed_records_match(input, &read);
     Verdict::of(&read)
 }
 
@@ -66,7 +66,7 @@ fn assert_rebuilt(records: &[Record<'_>]) {
 }
 
 /// One by one, the reader lends what the iterator gives.
-fn assert_lent(input: &[u8], read: &Result<Vec<Record<'_>>, BatchError>) {
+fn assert_borrowed_records_match(input: &[u8], read: &Result<Vec<Record<'_>>, BatchError>) {
     let mut reader = RecordReader::new(input, DECOMPRESSED_BYTES_MAX).expect("opened before");
     let mut lent = 0;
     let end = loop {

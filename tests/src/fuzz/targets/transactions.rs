@@ -7,8 +7,8 @@ use ringmain_wire::ids::{
 use ringmain_wire::native::groups::{CommitOffsetsRequest, GroupCaller, GroupOffset};
 use ringmain_wire::native::transactions::*;
 use ringmain_wire::peer::{
-    AskTransaction, EnrolledCommit, TransactionAnswer, TransactionAnswered, TransactionQuestion,
-    TransactionWish,
+    AskTransaction, EnrolledCommit, TransactionAnswered, TransactionOperation, TransactionReply,
+    TransactionalIdAction,
 };
 
 use super::bodies::{Sample, samples};
@@ -79,19 +79,19 @@ samples! {
 
 impl Sample for AskTransaction {
     fn sample() -> Self {
-        let wish = TransactionWish::Enrol { holder: HOLDER, topics: topics(), only_checks: true };
-        Self { request: 8, partition: PARTITION, question: TransactionQuestion::About(id(), wish) }
+        let wish = TransactionalIdAction::Enrol { holder: HOLDER, topics: topics(), only_checks: true };
+        Self { request: 8, partition: PARTITION, question: TransactionOperation::About(id(), wish) }
     }
 
     fn least() -> Self {
-        let question = TransactionQuestion::List { only_open: false };
+        let question = TransactionOperation::List { only_open: false };
         Self { request: 0, partition: PartitionId::default(), question }
     }
 }
 
 impl Sample for TransactionAnswered {
     fn sample() -> Self {
-        Self { request: 8, answer: TransactionAnswer::Described(descriptions()) }
+        Self { request: 8, answer: TransactionReply::Described(descriptions()) }
     }
 
     fn least() -> Self {

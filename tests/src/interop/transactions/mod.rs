@@ -21,7 +21,7 @@ use crate::failover::{Loss, Network, Nodes, OwnNetwork, WHOLE_WITHIN, obstacle, 
 use crate::skip::skip;
 
 /// Clients wait 30 s for a node that says nothing, a group for a member that was killed, and a virtual machine has to start.
-const GOES_ON_WITHIN: Duration = Duration::from_secs(120);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(120);
 /// The smoke test reads all of its outputs, and waits for stragglers.
 const JUDGED_WITHIN: Duration = Duration::from_secs(300);
 /// How long a node is lost, in milliseconds: from less than an election takes to more than a group's session.
@@ -87,7 +87,7 @@ fn run_on_nodes(
     let mut nodes =
         Nodes::new(network.clone()).map_err(InteropError::io("making a place for three nodes"))?;
     nodes.start_all().map_err(InteropError::io("starting three nodes"))?;
-    nodes.wait_until_whole(WHOLE_WITHIN)?;
+    nodes.wait_until_healthy(WHOLE_WITHIN)?;
     let lanes = kinds.iter().map(|kind| Lane::start(programs, kind, &nodes)).collect::<Result<_, _>>();
     let tried = lanes.and_then(|lanes| {
         let dice = Dice::new(now_ms().cast_unsigned(), 0);
@@ -95,7 +95,7 @@ fn run_on_nodes(
         Trial { nodes: &mut nodes, network, lanes, smoke, dice }.run(lasts, findings)
     });
     findings.take(tried);
-    findings.take(nodes.look_for_panics().map_err(Into::into));
+    findings.take(nodes.check_for_panics().map_err(Into::into));
     if !findings.complaints.is_empty() {
         let logs = nodes.keep_logs().map_err(InteropError::io("keeping what the nodes said"))?;
         eprintln!("what the nodes said: {}", logs.display());
@@ -105,7 +105,7 @@ fn run_on_nodes(
 
 impl Trial<'_> {
     fn run(mut self, lasts: Duration, findings: &mut Findings) -> Result<(), InteropError> {
-        self.wait_until_going_on("the start")?;
+        self.wait_for_client_progress("the start")?;
         let mut losses = vec![(Loss::Killed, 0), (Loss::Stopped, 0)];
         losses.extend(self.network.iter().map(|_| (Loss::Cut, 0)));
         let since = Stopwatch::start();
@@ -121,7 +121,7 @@ impl Trial<'_> {
 
         self.lanes.iter_mut().for_each(Lane::end_input);
         while !self.lanes.iter().all(Lane::is_through) {
-            self.wait_until_going_on("the end of its input")?;
+            self.wait_for_client_progress("the end of its input")?;
         }
         self.work_until(JUDGED_WITHIN, |trial| trial.smoke.as_ref().is_none_or(Smoke::is_judged))?;
         for lane in self.lanes {
@@ -156,20 +156,20 @@ impl Trial<'_> {
             Loss::Cut => self.network.iter().try_for_each(Network::heal),
         };
         back.map_err(InteropError::io("bringing a node back"))?;
-        self.nodes.wait_until_whole(WHOLE_WITHIN)?;
-        self.wait_until_going_on(&format!("node {} was {} for {:.1?}", node + 1, name(loss), 2 * half))
+        self.nodes.wait_until_healthy(WHOLE_WITHIN)?;
+        self.wait_for_client_progress(&format!("node {} was {} for {:.1?}", node + 1, name(loss), 2 * half))
     }
 
     /// Waits until each has committed more than it had, or all there is.
-    fn wait_until_going_on(&mut self, since: &str) -> Result<(), InteropError> {
+    fn wait_for_client_progress(&mut self, since: &str) -> Result<(), InteropError> {
         self.lanes.iter_mut().try_for_each(Lane::tend)?;
         let before: Vec<usize> = self.lanes.iter().map(Lane::seen).collect();
         let stuck = |lanes: &[Lane<'_>]| {
             lanes.iter().zip(&before).position(|(lane, &before)| lane.seen() == before && !lane.is_through())
         };
-        self.work_until(GOES_ON_WITHIN, |trial| stuck(&trial.lanes).is_none())?;
+        self.work_until(PROGRESS_TIMEOUT, |trial| stuck(&trial.lanes).is_none())?;
         stuck(&self.lanes).map_or(Ok(()), |place| {
-            Err(self.lanes[place].wrong(&format!("stands still {GOES_ON_WITHIN:?} after {since}")))
+            Err(self.lanes[place].wrong(&format!("stands still {PROGRESS_TIMEOUT:?} after {since}")))
         })
     }
 

@@ -1,7 +1,7 @@
 //! What a shard is told in its next turn.
 
 use bytes::{Bytes, BytesMut};
-use ringmain_shard::computation::{ComputationToken, Outcome, Uncomputed};
+use ringmain_shard::computation::{ComputationError, ComputationToken, Outcome};
 use ringmain_shard::effect::{DialToken, FileToken};
 use ringmain_shard::event::{ConnectionId, DialError, Ends, FileError, FileOutcome, Listener};
 
@@ -15,7 +15,7 @@ pub(super) enum Arrival {
     Sent { connection: ConnectionId, segments: Vec<Bytes> },
     Closed { connection: ConnectionId },
     File { token: FileToken, result: Result<FileOutcome, FileError> },
-    Computed { token: ComputationToken, result: Result<Outcome, Uncomputed> },
+    Computed { token: ComputationToken, result: Result<Outcome, ComputationError> },
     Shutdown,
 }
 

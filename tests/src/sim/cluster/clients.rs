@@ -272,7 +272,7 @@ impl World {
 
     pub(super) fn judge_history(&mut self) {
         for partition in self.partitions_read() {
-            self.history.judge_whole(WHOLE, partition);
+            self.history.check_whole_partition(WHOLE, partition);
         }
     }
 }

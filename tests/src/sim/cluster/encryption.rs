@@ -64,7 +64,8 @@ fn config(trusted: &Arc<RootCertStore>, certificate: &CertificateDer<'static>, k
     let mut client = client.with_client_auth_cert(chain(), key()).expect("they belong together");
     client.resumption = rustls::client::Resumption::disabled();
     let server = Arc::new(server);
-    let nodes = NodesConfig { server: Arc::clone(&server), client: Arc::new(client), or_plainly: false };
+    let nodes =
+        NodesConfig { server: Arc::clone(&server), client: Arc::new(client), allows_plaintext: false };
     TlsConfig { clients: server, nodes: Some(nodes), counters: Arc::new(TlsCounters::default()) }
 }
 

@@ -29,7 +29,7 @@ use crate::layout::{Reader, put, put_count, u32_at};
 pub const FORMAT_VERSION: u32 = 1;
 
 const MAGIC: [u8; 8] = *b"RMSEGIDX";
-const CRC_PLACE: usize = 12;
+const CRC_FIELD_OFFSET: usize = 12;
 const HEADER_BYTES: usize = 48;
 const ENTRY_BYTES: usize = 24;
 /// Marks an index whose timestamps were taken from the records.
@@ -110,7 +110,7 @@ impl Index {
             bytes.extend_from_slice(&entry.max_timestamp_before.0.to_le_bytes());
         }
         let crc = crc(&bytes);
-        put(&mut bytes, CRC_PLACE, &crc.to_le_bytes());
+        put(&mut bytes, CRC_FIELD_OFFSET, &crc.to_le_bytes());
         bytes.extend_from_slice(&times_of_records(crc));
         bytes.resize(round_up(bytes.len()), 0);
         bytes
@@ -130,14 +130,14 @@ impl Index {
         let entries_bytes = (u32_at(bytes, HEADER_BYTES - 4) as usize).checked_mul(ENTRY_BYTES);
         let end = entries_bytes.and_then(|entries_bytes| entries_bytes.checked_add(HEADER_BYTES));
         let bytes = end.and_then(|end| bytes.get(..end)).ok_or(IndexDamage::Bounds)?;
-        if crc(bytes) != u32_at(bytes, CRC_PLACE) {
+        if crc(bytes) != u32_at(bytes, CRC_FIELD_OFFSET) {
             return Err(IndexDamage::Crc);
         }
         let found = u32_at(bytes, 8);
         if found != FORMAT_VERSION {
             return Err(IndexDamage::FormatVersion { found });
         }
-        let mut reader = Reader::new(&bytes[CRC_PLACE + 4..]);
+        let mut reader = Reader::new(&bytes[CRC_FIELD_OFFSET + 4..]);
         let (footer, entries) = decode_fields(&mut reader).ok_or(IndexDamage::Bounds)?;
         if is_in_order(&entries, &footer) { Ok((Self { entries }, footer)) } else { Err(IndexDamage::Order) }
     }
@@ -149,7 +149,7 @@ impl Index {
         let entries = bytes.get(..HEADER_BYTES).map(|header| u32_at(header, HEADER_BYTES - 4) as usize);
         let end = entries.and_then(|entries| entries.checked_mul(ENTRY_BYTES)?.checked_add(HEADER_BYTES));
         let found = end.and_then(|end| bytes.get(end..)?.first_chunk::<TIMES_BYTES>());
-        found.is_some_and(|found| *found == times_of_records(u32_at(bytes, CRC_PLACE)))
+        found.is_some_and(|found| *found == times_of_records(u32_at(bytes, CRC_FIELD_OFFSET)))
     }
 
     /// Returns whether timestamp searches may start later than the segment's start.
@@ -241,7 +241,7 @@ fn times_of_records(crc: u32) -> [u8; TIMES_BYTES] {
 
 /// Returns the CRC of header and entries, excluding the CRC field.
 fn crc(bytes: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(&bytes[..CRC_PLACE]), &bytes[CRC_PLACE + 4..])
+    crc32c::crc32c_append(crc32c::crc32c(&bytes[..CRC_FIELD_OFFSET]), &bytes[CRC_FIELD_OFFSET + 4..])
 }
 
 #[cfg(test)]

@@ -57,7 +57,7 @@ fn sample() -> (Vec<Placed>, Index) {
 /// Makes the CRC match again that a test has broken.
 fn seal(bytes: &mut [u8], entries: usize) {
     let crc = crc(&bytes[..HEADER_BYTES + entries * ENTRY_BYTES]);
-    put(bytes, CRC_PLACE, &crc.to_le_bytes());
+    put(bytes, CRC_FIELD_OFFSET, &crc.to_le_bytes());
 }
 
 #[test]

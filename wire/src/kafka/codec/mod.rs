@@ -17,6 +17,8 @@ pub(in crate::kafka) use self::reader::Reader;
 pub use self::records::Records;
 pub use self::repaired::RepairedTexts;
 pub(in crate::kafka) use self::table::{bytes_of, write_field, write_tagged_field};
-pub(in crate::kafka) use self::table::{default_of, read_field, read_tagged_field, table, versions_told};
+pub(in crate::kafka) use self::table::{
+    default_of, read_field, read_tagged_field, table, versions_advertised,
+};
 pub use self::writer::Encoded;
 pub(in crate::kafka) use self::writer::Writer;

@@ -32,7 +32,7 @@ macro_rules! table {
                 $(
                     $(#[$field_about])*
                     #[doc = ""]
-                    #[doc = $crate::kafka::codec::versions_told!($($($rule)+)?)]
+                    #[doc = $crate::kafka::codec::versions_advertised!($($($rule)+)?)]
                     pub $field: $type,
                 )*
             }
@@ -123,7 +123,7 @@ macro_rules! table {
 }
 
 /// Expands to the documentation line that lists a field's versions.
-macro_rules! versions_told {
+macro_rules! versions_advertised {
     () => {
         "In every version."
     };
@@ -237,6 +237,6 @@ macro_rules! write_tagged_field {
 }
 
 pub(in crate::kafka) use {
-    bytes_of, default_of, read_field, read_tagged_field, table, versions_told, write_field,
+    bytes_of, default_of, read_field, read_tagged_field, table, versions_advertised, write_field,
     write_tagged_field,
 };

@@ -52,7 +52,7 @@ fn judge(judged: &Judged<'_>) {
     proptest!(ProptestConfig::with_cases(CASES), |((entropy, cut) in strategy)| {
         for version in api.versions() {
             if version <= versions.max {
-                judge_version(judged, version, &entropy, cut);
+                check_version(judged, version, &entropy, cut);
             } else {
                 // All others end at Kafka 4.1.
                 assert_eq!((api, version), (Api::ApiVersions, 5));
@@ -61,7 +61,7 @@ fn judge(judged: &Judged<'_>) {
     });
 }
 
-fn judge_version(judged: &Judged<'_>, version: i16, entropy: &[u8], cut: Index) {
+fn check_version(judged: &Judged<'_>, version: i16, entropy: &[u8], cut: Index) {
     let api = judged.api;
     let frame = (judged.make)(&mut Dice::new(entropy), version).into_bytes();
     assert_eq!(frame.len(), 4 + i32::from_be_bytes(*frame.first_chunk().expect("a size")) as usize);

@@ -64,7 +64,7 @@ impl Member {
     ) {
         match response.map(|response| (response.error, GroupErrorCode::from_number(response.error))) {
             Ok((0, _)) => self.hear(now),
-            Ok((_, Some(code))) if is_of_rebalance(code) => self.hear(now),
+            Ok((_, Some(code))) if is_rebalance_error(code) => self.hear(now),
             Ok((_, Some(code))) if !is_passing(code) => self.lose(code),
             // If the error persists, the pending request will get it too.
             _ => self.handover.aside_at = now + AGAIN_AFTER,
@@ -80,7 +80,7 @@ impl Member {
     ) -> Option<Result<(), ClientError>> {
         let may_pass = match &outcome {
             Ok(results) => GroupErrorCode::from_number(results.error)
-                .is_some_and(|it| is_of_rebalance(it) || is_passing(it)),
+                .is_some_and(|it| is_rebalance_error(it) || is_passing(it)),
             Err(error) => error.fault() == Fault::Retriable,
         };
         if may_pass {
@@ -99,6 +99,6 @@ impl Member {
 }
 
 /// Returns whether this is a code that a known member gets while the next generation is starting.
-const fn is_of_rebalance(code: GroupErrorCode) -> bool {
+const fn is_rebalance_error(code: GroupErrorCode) -> bool {
     matches!(code, GroupErrorCode::Rebalancing | GroupErrorCode::StaleGeneration)
 }

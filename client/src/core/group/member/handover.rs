@@ -56,7 +56,7 @@ impl Handover {
         *self = Self { is_transactional: self.is_transactional, ..Self::default() };
     }
 
-    pub(super) fn look_after_withheld(&mut self, now: Duration) {
+    pub(super) fn schedule_withheld_rebalance(&mut self, now: Duration) {
         self.join_by(now + WITHHELD_FOR);
     }
 
@@ -162,7 +162,7 @@ impl Member {
                 continue;
             }
             self.places.remove(&partition);
-            self.given_last.take_if(|last| *last == partition);
+            self.delivered_last.take_if(|last| *last == partition);
             self.handover.join_by(now);
         }
     }
@@ -170,7 +170,7 @@ impl Member {
     /// Returns the member's join metadata. Partitions that it has not started reading are not claimed.
     pub(super) fn claim(&mut self) -> Vec<u8> {
         self.handover.join_at = None;
-        self.handover.promised.append(&mut self.unheard_of);
+        self.handover.promised.append(&mut self.unknown_partitions);
         let mut kept = Shares::new();
         for (topic, index) in self.places.partitions() {
             kept.entry(topic.to_string()).or_default().push(index);
@@ -204,7 +204,7 @@ impl Member {
 
     /// Schedules a rejoin after a partition's topic was deleted. The resulting rebalance may already be over and have left the partition
     /// here.
-    pub(super) fn begin_anew_soon(&mut self, now: Duration, partition: &Partition) {
+    pub(super) fn schedule_rejoin(&mut self, now: Duration, partition: &Partition) {
         if self.handover.is_cooperative && self.places.has(partition) {
             self.note_failure();
             self.handover.join_by(now + GONE_FOR);

@@ -82,7 +82,7 @@ impl Member {
     }
 
     /// Records the final outcome of a request made while leaving.
-    pub(super) fn note_farewell(&mut self, error: Option<&ClientError>) {
+    pub(super) fn note_leave_error(&mut self, error: Option<&ClientError>) {
         if let Some(farewell) = self.farewell.as_mut().filter(|farewell| farewell.error.is_none()) {
             farewell.error = error.cloned();
         }

@@ -59,7 +59,7 @@ impl Member {
     pub(crate) fn lend(&mut self, now: Duration, record: &Record, next: Offset) -> Loan {
         let loan = self.open_loan(record);
         self.places.lend(now, &loan, next);
-        self.note_given_last(&loan.partition);
+        self.note_delivered_last(&loan.partition);
         loan
     }
 

@@ -102,7 +102,7 @@ pub(crate) struct Member {
     /// How many of the first entries of `astray` are being looked up.
     sought: usize,
     /// Assigned partitions that the member's node does not know. Either it will learn of them, or the leader will notice.
-    unheard_of: Vec<Partition>,
+    unknown_partitions: Vec<Partition>,
     shared: Option<Shared>,
     /// Whether one of these topics is missing or was replaced since the assignment. A leader then checks for its replacement sooner.
     lacks_topic: bool,
@@ -111,7 +111,7 @@ pub(crate) struct Member {
     /// Since when the application has been processing delivered records.
     busy_since: Option<Duration>,
     /// The partition of the last delivered records, if the member has owned it ever since.
-    given_last: Option<Partition>,
+    delivered_last: Option<Partition>,
     lending: Lending,
     /// The application's last rejected commit, for a partition that this member does not own.
     refused_last: Option<(Partition, Offset)>,
@@ -134,8 +134,8 @@ impl Member {
     }
 
     /// Returns whether the remainder of the last delivered records may also be delivered.
-    pub(crate) fn holds_what_is_left(&self) -> bool {
-        self.given_last.as_ref().is_some_and(|partition| self.reads(partition))
+    pub(crate) fn may_deliver_remainder(&self) -> bool {
+        self.delivered_last.as_ref().is_some_and(|partition| self.reads(partition))
     }
 
     /// Returns whether the member has its assignment but has not started reading the new partitions.
@@ -153,7 +153,7 @@ impl Member {
     }
 
     /// Returns whether this is a static member that returned as the leader of a group with an existing assignment.
-    pub(crate) const fn leads_as_before(&self) -> bool {
+    pub(crate) const fn is_returning_leader(&self) -> bool {
         matches!((&self.phase, &self.shared), (Phase::Reading, Some((_, None))))
     }
 
@@ -168,7 +168,7 @@ impl Member {
     pub(crate) fn pending(&self) -> Vec<Partition> {
         let given = match &self.phase {
             Phase::Beginning(partitions) => partitions,
-            _ => &self.unheard_of,
+            _ => &self.unknown_partitions,
         };
         [&given[..], &self.handover.promised].concat()
     }
@@ -201,13 +201,13 @@ impl Member {
             places: Places::default(),
             astray: Vec::new(),
             sought: 0,
-            unheard_of: Vec::new(),
+            unknown_partitions: Vec::new(),
             shared: None,
             lacks_topic: false,
             times: Times::default(),
             jitter: Jitter::new(seed),
             busy_since: None,
-            given_last: None,
+            delivered_last: None,
             lending: Lending::default(),
             refused_last: None,
             handover: Handover::default(),
@@ -230,7 +230,7 @@ impl Member {
     /// Records that everything before `next` was delivered.
     pub(crate) fn give(&mut self, now: Duration, partition: &Partition, next: Offset) {
         self.places.give(partition, next);
-        self.note_given_last(partition);
+        self.note_delivered_last(partition);
         self.work_on(now);
     }
 
@@ -262,7 +262,7 @@ impl Member {
     }
 
     /// Records that a partition's next offset is out of range: deleted, or not yet written.
-    pub(crate) fn go_astray(&mut self, partition: Partition) {
+    pub(crate) fn mark_out_of_range(&mut self, partition: Partition) {
         self.astray.push(partition);
     }
 
@@ -326,9 +326,9 @@ impl Member {
         core::mem::take(&mut self.handover.awaits_program)
     }
 
-    fn note_given_last(&mut self, partition: &Partition) {
-        if self.given_last.as_ref() != Some(partition) {
-            self.given_last = self.places.has(partition).then(|| partition.clone());
+    fn note_delivered_last(&mut self, partition: &Partition) {
+        if self.delivered_last.as_ref() != Some(partition) {
+            self.delivered_last = self.places.has(partition).then(|| partition.clone());
         }
     }
 

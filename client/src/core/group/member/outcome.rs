@@ -24,9 +24,9 @@ const HEARTBEAT_SOON: Duration = Duration::from_millis(300);
 const COUNTED_EVERY: Duration = Duration::from_secs(5);
 /// The check interval while a topic is known to be gone or this member has unknown partitions. It gives other nodes time to learn of the
 /// change and to drop the committed offsets of a deleted topic.
-const SOUGHT_EVERY: Duration = Duration::from_millis(500);
+const MISSING_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a member waits for all its partitions to have leaders. A new leader is usually elected within a second.
-const LED_WITHIN: Duration = Duration::from_secs(5);
+const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
 /// Maximum attempts at the final commit before partitions are released.
 const LAST_COMMITS_MAX: u32 = 5;
 
@@ -78,7 +78,7 @@ impl Member {
                 let (assignments, withholds) = assignor.assign(members, &partitions.collect());
                 self.phase = Phase::Syncing(assignments);
                 if withholds {
-                    self.handover.look_after_withheld(now);
+                    self.handover.schedule_withheld_rebalance(now);
                 }
             }
             Phase::Reading if known.as_ref().is_some_and(|known| *known != counted) => {
@@ -94,13 +94,13 @@ impl Member {
     /// Handles a partition whose topic was deleted; another topic may now have its name.
     pub(crate) fn miss_topic(&mut self, now: Duration, partition: &Partition) {
         self.places.lose(partition);
-        self.begin_anew_soon(now, partition);
+        self.schedule_rejoin(now, partition);
         self.lacks_topic = true;
-        self.times.count_at = self.times.count_at.min(now + SOUGHT_EVERY);
+        self.times.count_at = self.times.count_at.min(now + MISSING_CHECK_INTERVAL);
     }
 
     fn count_later(&mut self, now: Duration) {
-        self.times.count_at = now + if self.lacks_topic { SOUGHT_EVERY } else { COUNTED_EVERY };
+        self.times.count_at = now + if self.lacks_topic { MISSING_CHECK_INTERVAL } else { COUNTED_EVERY };
     }
 
     /// Handles a sync response. The caller must immediately stop fetching the partitions that the member [releases](Member::going).
@@ -131,7 +131,7 @@ impl Member {
     /// Returns whether the member still insists on starting all its partitions together. After a while it starts without the leaderless
     /// ones, such as those whose only replica is on a dead node, so that they do not block the rest.
     pub(crate) fn waits_for_leaders(&self, now: Duration) -> bool {
-        now < self.times.synced_at.saturating_add(LED_WITHIN)
+        now < self.times.synced_at.saturating_add(LEADER_WAIT_MAX)
     }
 
     /// Handles the result of starting partitions: each is being read or could not be found.
@@ -144,12 +144,13 @@ impl Member {
         self.wants_commit |= begun.iter().any(|begun| begun.committed.is_none());
         begun.into_iter().for_each(|begun| self.places.begin(begun));
         if let Phase::Beginning(partitions) = &mut self.phase {
-            self.unheard_of = core::mem::take(partitions);
+            self.unknown_partitions = core::mem::take(partitions);
             self.phase = Phase::Reading;
         }
-        self.unheard_of.retain(|partition| self.places.done(partition).is_none());
+        self.unknown_partitions.retain(|partition| self.places.done(partition).is_none());
         // Partitions that have been missing this long are unlikely to appear soon.
-        self.times.look_at = now + if self.waits_for_leaders(now) { SOUGHT_EVERY } else { COUNTED_EVERY };
+        self.times.look_at =
+            now + if self.waits_for_leaders(now) { MISSING_CHECK_INTERVAL } else { COUNTED_EVERY };
     }
 
     pub(crate) fn handle_heartbeat(&mut self, now: Duration, response: Result<GroupResponse, ClientError>) {
@@ -230,7 +231,7 @@ impl Member {
                 Err(error)
             }
         };
-        self.note_farewell(reported.as_ref().err());
+        self.note_leave_error(reported.as_ref().err());
         // More records may have been finished since this commit was sent.
         if is_last && (reported.is_err() || !self.places.is_behind()) {
             self.go_on();
@@ -270,7 +271,7 @@ impl Member {
         }
         // A group that no longer exists has no members.
         let is_gone = matches!(error, Some(ClientError::Group { code, .. }) if is_end_of_membership(code));
-        self.note_farewell(error.as_ref().filter(|_| !is_gone));
+        self.note_leave_error(error.as_ref().filter(|_| !is_gone));
         self.id.clear();
         self.phase = if self.is_leaving() { Phase::Over } else { Phase::Resting };
     }
@@ -279,10 +280,10 @@ impl Member {
     fn go_on(&mut self) {
         self.places.clear();
         self.astray.clear();
-        self.unheard_of.clear();
+        self.unknown_partitions.clear();
         self.shared = None;
         self.lacks_topic = false;
-        self.given_last = None;
+        self.delivered_last = None;
         self.handover.clear();
         self.wants_commit = false;
         self.times.attempts = 0;

@@ -111,9 +111,11 @@ impl Member {
             };
             return Task::Begin(self.astray.iter().map(position).collect());
         }
-        let look_at = (!self.unheard_of.is_empty()).then_some(self.times.look_at);
+        let look_at = (!self.unknown_partitions.is_empty()).then_some(self.times.look_at);
         if look_at.is_some_and(|at| now >= at) {
-            return Task::Begin(self.unheard_of.iter().map(|partition| (partition.clone(), None)).collect());
+            return Task::Begin(
+                self.unknown_partitions.iter().map(|partition| (partition.clone(), None)).collect(),
+            );
         }
         if self.poll_commit(now) {
             return Task::Commit(self.commit_request());

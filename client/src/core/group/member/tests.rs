@@ -173,7 +173,7 @@ fn what_was_given_out_is_done_when_more_is_asked_for_and_committed_in_its_turn()
 fn where_a_group_begins_is_committed_at_once() {
     let mut desk = Desk::new(Terms { commit_every: None, ..terms() });
     desk.read();
-    desk.member.go_astray(partition(0));
+    desk.member.mark_out_of_range(partition(0));
     assert_eq!(desk.next(), Task::Begin(vec![(partition(0), Some(Offset(10)))]));
     let begun = Begun { partition: partition(0), offset: Offset(90), committed: None };
     desk.member.handle_begun(desk.now, Ok(vec![begun]));
@@ -217,9 +217,9 @@ fn a_partition_that_goes_astray_while_another_is_looked_for_is_looked_for_next()
     desk.read();
     let begun =
         |index| Begun { partition: partition(index), offset: Offset(90), committed: Some(Offset(90)) };
-    desk.member.go_astray(partition(0));
+    desk.member.mark_out_of_range(partition(0));
     assert_eq!(desk.next(), Task::Begin(vec![(partition(0), Some(Offset(10)))]));
-    desk.member.go_astray(partition(1));
+    desk.member.mark_out_of_range(partition(1));
     desk.member.handle_begun(desk.now, Ok(vec![begun(0)]));
     assert_eq!(desk.next(), Task::Begin(vec![(partition(1), Some(Offset(10)))]));
     desk.member.handle_begun(desk.now, Ok(vec![begun(1)]));
@@ -230,7 +230,7 @@ fn a_partition_that_goes_astray_while_another_is_looked_for_is_looked_for_next()
 fn a_search_that_has_failed_is_not_settled_by_what_begins_next() {
     let mut desk = Desk::new(terms());
     desk.read();
-    desk.member.go_astray(partition(0));
+    desk.member.mark_out_of_range(partition(0));
     let search = Task::Begin(vec![(partition(0), Some(Offset(10)))]);
     assert_eq!(desk.next(), search);
     desk.member.handle_begun(desk.now, Err(ClientError::ConnectionLost { request: "offsets" }));
@@ -350,7 +350,7 @@ fn what_is_left_of_a_batch_is_not_given_out_once_its_partition_went_back() {
     let mut desk = Desk::new(terms());
     desk.read();
     desk.member.give(desk.now, &partition(0), Offset(12));
-    assert!(desk.member.holds_what_is_left());
+    assert!(desk.member.may_deliver_remainder());
     // The program has no record in hand for a while, and the group shares out anew.
     desk.member.commit();
     desk.hear(GroupErrorCode::Rebalancing.number());
@@ -360,7 +360,7 @@ fn what_is_left_of_a_batch_is_not_given_out_once_its_partition_went_back() {
     assert_eq!(offsets, [(0, 12)]);
     desk.committed(&request, 0);
     desk.read();
-    assert!(!desk.member.holds_what_is_left(), "it is read again from 12 on");
+    assert!(!desk.member.may_deliver_remainder(), "it is read again from 12 on");
 }
 
 #[test]

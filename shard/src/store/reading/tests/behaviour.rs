@@ -58,11 +58,11 @@ fn a_reader_that_goes_on_is_served_from_memory_and_reads_the_file_once() {
 #[test]
 fn who_is_in_no_hurry_asks_the_disk_for_little_at_a_time() {
     let sample = Sample::uniform(500, 1_000);
-    for piece_bytes_max in [8 << 10, usize::MAX] {
+    for read_chunk_bytes_max in [8 << 10, usize::MAX] {
         let mut disk = disk(&[&sample], |_| {});
         let (mut offset, mut longest) = (0, 0);
         while offset < 499 {
-            disk.start(ReadRequest { piece_bytes_max, ..sample.fetch(offset, 4_000) });
+            disk.start(ReadRequest { read_chunk_bytes_max, ..sample.fetch(offset, 4_000) });
             let done = loop {
                 // The first fetch looks for its place, which takes more.
                 let is_read = |(_, operation): &(ReadToken, FileOperation)| match operation {
@@ -77,7 +77,7 @@ fn who_is_in_no_hurry_asks_the_disk_for_little_at_a_time() {
             };
             offset = next_offset(&batches(done.result)).0;
         }
-        assert_eq!(longest <= 3 * (8 << 10), piece_bytes_max < usize::MAX, "{longest}");
+        assert_eq!(longest <= 3 * (8 << 10), read_chunk_bytes_max < usize::MAX, "{longest}");
     }
 }
 

@@ -86,8 +86,8 @@ impl Sample {
 
     pub(super) fn request(&self, purpose: Purpose) -> ReadRequest {
         let Self { partition, extent, .. } = *self;
-        let piece_bytes_max = usize::MAX;
-        ReadRequest { ticket: Ticket(1), partition, extent, truncations: 0, purpose, piece_bytes_max }
+        let read_chunk_bytes_max = usize::MAX;
+        ReadRequest { ticket: Ticket(1), partition, extent, truncations: 0, purpose, read_chunk_bytes_max }
     }
 
     pub(super) fn fetch(&self, offset: i64, bytes_max: usize) -> ReadRequest {

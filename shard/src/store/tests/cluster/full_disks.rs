@@ -7,7 +7,7 @@ fn fill_disk(cluster: &mut Cluster, node: usize) {
     assert!(cluster.members[0].replicas.leads(ID));
     cluster.members[node].disk.bytes_max = 0;
     for _ in 0..300 {
-        if cluster.members[node].store.lacks_disk_room() {
+        if cluster.members[node].store.lacks_disk_space() {
             return;
         }
         cluster.produce(0);
@@ -92,12 +92,12 @@ fn nobody_waits_for_long_where_the_disks_of_the_followers_leave_no_majority() {
     pass_seconds(&mut cluster, 2);
     assert!(!cluster.members[0].replicas.is_stuck(ID), "two are enough");
     fill_disk(&mut cluster, 2);
-    let is_told = (0..100).any(|_| {
+    let is_reported = (0..100).any(|_| {
         (0..10).for_each(|_| cluster.produce(0));
         pass_seconds(&mut cluster, 2);
         cluster.failed.iter().any(|(_, code)| *code == Reason::TimedOut)
     });
-    assert!(is_told && cluster.members[0].replicas.is_stuck(ID), "{:?}", cluster.members[0].replicas);
+    assert!(is_reported && cluster.members[0].replicas.is_stuck(ID), "{:?}", cluster.members[0].replicas);
     for node in [1, 2] {
         cluster.members[node].disk.bytes_max = usize::MAX;
     }
@@ -118,10 +118,10 @@ fn nobody_waits_for_long_where_one_follower_is_gone_and_the_disk_of_the_other_is
     cluster.heal();
     fill_disk(&mut cluster, 1);
     cluster.members[2].is_cut_off = true;
-    let is_told = (0..100).any(|_| {
+    let is_reported = (0..100).any(|_| {
         (0..10).for_each(|_| cluster.produce(0));
         pass_seconds(&mut cluster, 2);
         cluster.failed.iter().any(|(_, code)| *code == Reason::TimedOut)
     });
-    assert!(is_told && cluster.members[0].replicas.is_stuck(ID), "{:?}", cluster.members[0].replicas);
+    assert!(is_reported && cluster.members[0].replicas.is_stuck(ID), "{:?}", cluster.members[0].replicas);
 }

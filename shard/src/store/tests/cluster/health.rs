@@ -98,23 +98,23 @@ fn the_node_whose_copy_is_lacking_is_named_with_what_it_has_said() {
     pass(&mut cluster, 10);
     let now = cluster.now.mono;
     let leader = &mut cluster.members[0];
-    let is_told = |leader: &Member, why| {
+    let is_reported = |leader: &Member, why| {
         let behind = NodeBehind { node: NodeId(2), partitions: 1, why };
         assert_eq!(leader.replicas.behind(&leader.store), [behind]);
     };
-    is_told(leader, WhyBehind::Gone);
+    is_reported(leader, WhyBehind::Gone);
     leader.replicas.handle_heard(now, peer(2));
-    is_told(leader, WhyBehind::Copying);
+    is_reported(leader, WhyBehind::Copying);
     leader.replicas.handle_disk_full(now, peer(2));
-    is_told(leader, WhyBehind::DiskFull);
+    is_reported(leader, WhyBehind::DiskFull);
     leader.replicas.handle_given_up(now, peer(2));
-    is_told(leader, WhyBehind::GivenUp);
+    is_reported(leader, WhyBehind::GivenUp);
 }
 
 #[test]
 fn a_copy_is_counted_once_each_time_that_it_leaves_the_in_sync_set() {
     let mut cluster = quiet(66);
-    let left = |cluster: &Cluster| cluster.members[0].replicas.copies_left_sync();
+    let left = |cluster: &Cluster| cluster.members[0].replicas.isr_shrinks();
     assert_eq!(left(&cluster), 0);
     for times in 1..=2 {
         cluster.members[2].is_cut_off = true;

@@ -73,7 +73,7 @@ fn a_copy_that_passed_over_what_its_leader_said_gets_it_as_soon_as_it_asks() {
     cluster.settle();
     let end = |cluster: &Cluster| cluster.members[2].store.partition(ID).unwrap().end();
     assert_eq!(end(&cluster), Offset::ZERO, "its leader still waits for an answer");
-    cluster.members[2].replicas.ask_again(ID, NodeId(0));
+    cluster.members[2].replicas.prompt_leader_resend(ID, NodeId(0));
     cluster.turn(2);
     cluster.settle();
     assert_eq!(end(&cluster), Offset(1));

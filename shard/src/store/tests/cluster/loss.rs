@@ -155,8 +155,8 @@ fn a_last_copy_that_others_were_filling_goes_on_with_what_it_has() {
     cluster.heal();
     (1..NODES).for_each(|node| cluster.replace_disk(node));
     pass_in_vain(&mut cluster);
-    let gives_none = Vote { epoch: LeaderEpoch(i32::MAX - 1), candidate: None };
-    cluster.members[0].store.vote(ID, gives_none).unwrap();
+    let is_refill_vote = Vote { epoch: LeaderEpoch(i32::MAX - 1), candidate: None };
+    cluster.members[0].store.vote(ID, is_refill_vote).unwrap();
     pass_in_vain(&mut cluster);
     give_up_others(&mut cluster, 0);
     cluster.heal();

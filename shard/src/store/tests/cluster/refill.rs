@@ -188,8 +188,8 @@ fn copies_that_cannot_lead_do_not_ask_each_other_without_end() {
     cluster.heal();
     cluster.members[0].is_cut_off = true;
     for member in &mut cluster.members[1..] {
-        let gives_none = Vote { epoch: LeaderEpoch(i32::MAX), candidate: None };
-        member.store.vote(ID, gives_none).unwrap();
+        let is_refill_vote = Vote { epoch: LeaderEpoch(i32::MAX), candidate: None };
+        member.store.vote(ID, is_refill_vote).unwrap();
     }
     (0..10).for_each(|_| cluster.pass(100));
     assert!(!cluster.under_way.is_empty(), "they ask");

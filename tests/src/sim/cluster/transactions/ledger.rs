@@ -294,7 +294,7 @@ impl Ledger {
     }
 
     /// In the end, each that is committed is there with all its records. Says how many of them were not acknowledged.
-    pub(super) fn judge_whole(&self) -> Result<usize, Violation> {
+    pub(super) fn check_whole_partition(&self) -> Result<usize, Violation> {
         let committed =
             || self.transactions.iter().enumerate().filter(|(_, it)| matches!(it.outcome, Some((true, _))));
         let is_there = |&(partition, offset): &(u32, Option<Offset>)| {

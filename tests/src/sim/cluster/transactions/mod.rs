@@ -201,7 +201,7 @@ impl World {
         if self.plan.transactions.is_none() {
             return Ok(());
         }
-        let unknown = self.transactions.ledger.judge_whole()?;
+        let unknown = self.transactions.ledger.check_whole_partition()?;
         (0..unknown).for_each(|_| self.count("transaction committed without its producer's knowledge"));
         Ok(())
     }
