@@ -11,8 +11,11 @@ pub(super) const RULE: Rule = Rule {
 };
 
 /// The folder, the type, and its numbers of fields and methods.
-const CEILINGS: &[(&str, &str, usize, usize)] =
-    &[("src/node/", "ShardHost", 45, 834), ("shard/src/", "Store", 0, 0), ("shard/src/", "Replicas", 0, 0)];
+const CEILINGS: &[(&str, &str, usize, usize)] = &[
+    ("src/node/", "ShardHost", 19, 387),
+    ("shard/src/", "Store", 37, 232),
+    ("shard/src/", "Replicas", 33, 151),
+];
 
 fn find(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();

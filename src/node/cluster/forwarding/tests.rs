@@ -1,0 +1,67 @@
+use ringmain_shard::event::{ConnectionId, Listener};
+use ringmain_wire::ids::NodeId;
+use ringmain_wire::native::errors::ErrorCode;
+use ringmain_wire::native::frame::{Api, Body, FRAME_BYTES_MAX_DEFAULT, PROTOCOL_VERSION};
+use ringmain_wire::native::messages::{AlterTopicRequest, CreateTopicRequest, HelloRequest};
+
+use super::*;
+use crate::cluster::Cluster;
+use crate::cluster::testing::grant_lease;
+use crate::host::testing::TestNode;
+use crate::peer::Introduction;
+
+/// A node that hears no other, and has for so long when a client asks it for that.
+fn ask<T: Body>(after: Duration, api: Api, request: &T) -> (TestNode, ConnectionId) {
+    let this = Introduction { node: NodeId(1), ..Introduction::default() };
+    let mut node = TestNode::new(1, |host| {
+        let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
+        host.in_cluster(cluster)
+    });
+    grant_lease(node.shard_mut(0));
+    let connection = node.connect(0, Listener::Native);
+    let (version_min, version_max) = (PROTOCOL_VERSION, PROTOCOL_VERSION);
+    let hello = HelloRequest { version_min, version_max, ..HelloRequest::default() };
+    node.send(connection, &frame::encode(Api::Hello.number(), false, 0, 1, &hello, 0));
+    node.take_sent(connection);
+    node.now.mono = node.now.mono + after;
+    node.send(connection, &frame::encode(api.number(), false, 0, 2, request, 0));
+    (node, connection)
+}
+
+fn answer(node: &mut TestNode, connection: ConnectionId) -> Option<ErrorCode> {
+    let sent = node.take_sent(connection);
+    let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap()?;
+    ErrorCode::from_number(answer.header.error)
+}
+
+#[test]
+fn node_long_without_a_controller_does_not_make_clients_wait_for_one() {
+    let create = CreateTopicRequest::new("orders", 1);
+    let (mut node, connection) = ask(CONTROLLER_WAIT_MAX / 2, Api::CreateTopic, &create);
+    assert_eq!(answer(&mut node, connection), None, "an election may be under way");
+    let (mut node, connection) = ask(CONTROLLER_WAIT_MAX, Api::CreateTopic, &create);
+    assert_eq!(answer(&mut node, connection), Some(ErrorCode::NotLeader));
+}
+
+/// What a client is told whose request the controller has got, which is lost then.
+fn told<T: Body>(api: Api, request: &T) -> Option<ErrorCode> {
+    let (mut node, connection) = ask(Duration::ZERO, api, request);
+    let to = Peer { node: NodeId(2), shard: ShardId(0) };
+    let (now, host) = (node.now.mono, node.shard_mut(0));
+    let cluster = host.state.cluster.as_mut().unwrap();
+    let (due, origin, command) = cluster.forwarded.waiting.pop_front().expect("it waits for a controller");
+    let sent = RemoteRequest::Decide { origin, is_repeatable: command.is_repeatable() };
+    cluster.remote.insert(1, to, due, sent);
+    host.abandon_peer_requests(now, to, &mut Vec::new());
+    // Another turn.
+    node.connect(0, Listener::Native);
+    answer(&mut node, connection)
+}
+
+#[test]
+fn lost_controller_may_have_created_a_topic_so_clients_do_not_retry_automatically() {
+    let create = CreateTopicRequest::new("orders", 1);
+    assert_eq!(told(Api::CreateTopic, &create), Some(ErrorCode::TimedOut));
+    let alter = AlterTopicRequest { name: "orders".to_owned(), ..AlterTopicRequest::default() };
+    assert_eq!(told(Api::AlterTopic, &alter), Some(ErrorCode::NotLeader), "twice is as good as once");
+}
