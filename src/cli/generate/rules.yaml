@@ -7,68 +7,68 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          description: "Clients of this node cannot reach it; in a cluster the other nodes lead its partitions. Run `ringmain cluster health` on its host. If no broker answers, read why it ended (`journalctl -u ringmain`) and start it. If one does, Prometheus cannot reach its HTTP port: check `--http` and the firewall."
+          summary: "{{ $labels.instance }} is not responding"
+          description: "Clients cannot reach this node; in a cluster, other nodes lead its partitions. Run `ringmain cluster health` on its host. If the broker is down, find the cause (`journalctl -u ringmain`) and start it. If it is up, Prometheus cannot reach its HTTP port: check `--http` and the firewall."
       - alert: RingmainPartitionsDamaged
         expr: sum by (instance) (ringmain_partitions_damaged) > 0
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} has damage in {{ $value }} of its partitions, and takes no records there"
-          description: "What is left of them can be read. A cluster repairs them once all its nodes are up: start those that `ringmain cluster health` names. On a single node producers get errors: stop the broker, and `ringmain debug verify DIR` says where the damage is. See docs/operations.md#health."
+          summary: "{{ $labels.instance }} has {{ $value }} damaged partitions, which reject writes"
+          description: "Their remaining records can be read. A cluster repairs them once all nodes are up: start the nodes that `ringmain cluster health` reports as down. On a single node, producers get errors: stop the broker and locate the corruption with `ringmain debug verify DIR`. See docs/operations.md#health."
       - alert: RingmainRotFound
         expr: sum by (instance) (increase(ringmain_segments_damaged_total[1h])) > 0
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} found damage in segments"
-          description: "The disk returned other bytes than were written. Damaged records are never served, and a cluster fetches them again from other nodes. The broker's log names the files. Check the disk first (`dmesg`, `smartctl -a DEVICE`), and replace it if it reports errors."
+          summary: "{{ $labels.instance }} found corrupt segments"
+          description: "The disk returned different bytes than were written. Corrupt records are never served, and a cluster restores them from other replicas. The broker's log names the files. Check the disk first (`dmesg`, `smartctl -a DEVICE`), and replace it if it reports errors."
       - alert: RingmainRotNotRepaired
         expr: sum by (instance) (ringmain_segments_corrupt) > 0
         for: 1h
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has had damage in {{ $value }} of its segments for an hour"
-          description: "Consumers may lack records of them. A cluster repairs them once all its nodes are up: start those that `ringmain cluster health` names. On a single node, stop the broker, find the files with `ringmain debug verify DIR`, and put them back from a backup."
+          summary: "{{ $labels.instance }} has had {{ $value }} corrupt segments for an hour"
+          description: "Consumers may miss records from them. A cluster repairs them once all nodes are up: start the nodes that `ringmain cluster health` reports as down. On a single node, stop the broker, find the files with `ringmain debug verify DIR`, and restore them from a backup."
       - alert: RingmainSegmentsUnserved
         expr: sum by (instance) (ringmain_segments_unserved) > 0
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} lacks records in {{ $value }} of its segments: files are missing, unreadable or damaged"
-          description: "Consumers that reach these records get errors. A cluster repairs them once all its nodes are up: start those that `ringmain cluster health` names. On a single node, the broker's log names the files: stop the broker and put them back from a backup."
+          summary: "{{ $labels.instance }} cannot serve {{ $value }} of its segments: files are missing, unreadable or corrupt"
+          description: "Consumers that reach these records get errors. A cluster repairs them once all nodes are up: start the nodes that `ringmain cluster health` reports as down. On a single node, the broker's log names the files: stop the broker and restore them from a backup."
       - alert: RingmainInspectionsHeldUp
         expr: max by (instance) (ringmain_inspections_held_up) > 0
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} cannot inspect segments, so that rot would go unnoticed"
-          description: "Old records are read more slowly, and damage is found only when a consumer meets it. Raise the limits of open files and of threads and restart the broker: `LimitNOFILE=65536` and `TasksMax=infinity` in its systemd unit, else `ulimit -Hn 65536` and `ulimit -u unlimited`. If the disk is full, make room instead."
+          summary: "{{ $labels.instance }} cannot index or scrub segments, so corruption may go undetected"
+          description: "Reads of old records are slower, and corruption is detected only when a consumer reaches it. Raise the open file and thread limits and restart the broker: `LimitNOFILE=65536` and `TasksMax=infinity` in its systemd unit, or `ulimit -Hn 65536` and `ulimit -u unlimited`. If the disk is full, free space instead."
       - alert: RingmainClockAhead
         expr: sum by (instance) (ringmain_partitions_held_by_clock) > 0
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} deletes records in {{ $value }} of its partitions within an hour: its clock was set far ahead"
-          description: "Look at the clock now (`timedatectl`). If it is wrong, put it right within the hour, and the records stay. If it is right, their retention is over, and there is nothing to do."
+          summary: "The clock of {{ $labels.instance }} jumped ahead: retention will delete records in {{ $value }} of its partitions within an hour"
+          description: "Check the clock now (`timedatectl`). If it is wrong, correct it within the hour to keep the records. If it is right, the records have expired and no action is needed."
       - alert: RingmainWithoutLeader
         expr: sum by (instance) (ringmain_partitions_without_leader) > 0
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} knows no leader for {{ $value }} of its partitions, and no records are taken there"
-          description: "Producers get errors, and Kafka and HTTP clients cannot read these partitions. More than half of their nodes have to be up: start those that `ringmain cluster health` names. See docs/cluster.md#what-is-wrong."
+          summary: "{{ $labels.instance }} has {{ $value }} offline partitions (no leader), which reject writes"
+          description: "Producers get errors, and Kafka and HTTP clients cannot read these partitions. A majority of their replicas must be up: start the nodes that `ringmain cluster health` reports as down. See docs/cluster.md#troubleshooting."
       - alert: RingmainPartitionHot
         expr: max by (instance, topic, partition) (ringmain_partition_hot) > 0
         for: 1m
         labels:
           severity: warning
         annotations:
-          summary: "Partition {{ $labels.partition }} of {{ $labels.topic }} gets as much as its shard can take"
-          description: "Its producers wait, and its consumers may fall behind. `ringmain topic hot` names the key and says what helps. See docs/hot-partitions.md."
+          summary: "Partition {{ $labels.partition }} of {{ $labels.topic }} is saturating its shard"
+          description: "Its producers are delayed, and its consumers may lag. `ringmain topic hot` identifies the key and suggests remedies. See docs/hot-partitions.md."
       - alert: RingmainOutsideCluster
         expr: max by (instance) (ringmain_outside_cluster) > 0
         for: 5m
@@ -76,7 +76,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} has not joined the cluster of its peers"
-          description: "Clients of this node do not get at the cluster's topics. `ringmain cluster health` on its host says what keeps them apart: mostly a node that was not started, or another `--peers`. Each node has to connect once. See docs/cluster.md#what-is-wrong."
+          description: "Clients of this node cannot access the cluster's topics. `ringmain cluster health` on its host shows the cause, usually a node that was never started or a different `--peers`. Every node must connect once. See docs/cluster.md#troubleshooting."
       - alert: RingmainNodesUnreachable
         expr: max by (instance) (ringmain_nodes_unreachable) > 0
         for: 1m
@@ -84,15 +84,15 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} cannot reach {{ $value }} of the other nodes"
-          description: "Clients are served as long as more than half of the nodes reach each other, but one more failure may end that. `ringmain cluster health` on this host says which nodes are missing, and why: start them, or repair the network. Stop no other node before."
+          description: "Clients are served while a majority of the nodes is connected, but one more failure may cause an outage. `ringmain cluster health` on this host shows which nodes are unreachable and why: start them or repair the network. Do not stop another node until then."
       - alert: RingmainWithoutQuorum
         expr: max by (instance) (ringmain_without_quorum) > 0
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} hears too few nodes of its cluster: records and changes of topics are refused there"
-          description: "More than half of the nodes have to hear each other. `ringmain cluster health` says which are missing: start them, or repair the network. No acknowledged record is lost meanwhile. If their disks are lost for good, see docs/cluster.md#when-most-disks-are-lost."
+          summary: "{{ $labels.instance }} has no quorum, and rejects writes and topic changes"
+          description: "A majority of the nodes must be connected. `ringmain cluster health` shows which are unreachable: start them or repair the network. No acknowledged record is lost in the meantime. If their disks are permanently lost, see docs/cluster.md#when-most-disks-are-lost."
       - alert: RingmainClocksDiffer
         expr: max by (instance) (ringmain_clock_difference_seconds) > 10
         for: 1m
@@ -100,60 +100,60 @@ groups:
           severity: warning
         annotations:
           summary: "The clocks of {{ $labels.instance }} and another node differ by {{ $value | humanizeDuration }}"
-          description: "Records are dated, and expire, by the clock of their partition's leader: they may go too early or too late. `ringmain cluster health` says whose clock differs. Set it by NTP (`timedatectl set-ntp true`)."
+          description: "The partition leader's clock determines timestamps and retention, so records may be deleted too early or too late. `ringmain cluster health` shows which clock differs. Synchronize it with NTP (`timedatectl set-ntp true`)."
       - alert: RingmainCertificateEnds
         expr: min by (instance) (ringmain_certificate_days_left) <= 14
         labels:
           severity: warning
         annotations:
-          summary: "The certificate of {{ $labels.instance }} is valid for {{ $value }} more days"
-          description: "After that, clients with TLS refuse this node. Put a new certificate and its key into the files that `--tls-cert` and `--tls-key` name: the broker takes them within seconds, without a restart. See docs/security.md#renew-certificates."
+          summary: "The certificate of {{ $labels.instance }} expires in {{ $value }} days"
+          description: "TLS clients will then reject this node. Write a new certificate and key to the `--tls-cert` and `--tls-key` files: the broker reloads them within seconds, without a restart. See docs/security.md#renew-certificates."
       - alert: RingmainCertificateNotRenewed
         expr: max by (instance) (ringmain_certificate_renewal_refused) > 0
         for: 1m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} keeps its old certificate: the files that are to renew it cannot be used"
-          description: "Clients notice nothing until the old one ends, and a restart fails. The broker's log says which file is wrong, and why. See docs/security.md#renew-certificates."
+          summary: "{{ $labels.instance }} cannot load its new certificate files, and still uses the old certificate"
+          description: "Clients are unaffected until the old certificate expires, but a restart will fail. The broker's log names the invalid file and the reason. See docs/security.md#renew-certificates."
       - alert: RingmainUnderReplicated
         expr: sum(ringmain_partitions_under_replicated) > 0
         for: 5m
         labels:
           severity: critical
         annotations:
-          summary: "Not all replicas are in sync in {{ $value }} of the partitions"
-          description: "Their newest records are on fewer nodes than they should be, and one more failure may stop producers. `ringmain cluster health` on the nodes that lead them names the nodes whose replicas are not in sync: start those that are gone, make room on full disks, and wait for those that have not caught up. Stop no other node before."
+          summary: "{{ $value }} partitions are under-replicated"
+          description: "Their newest records have fewer replicas than configured, and one more failure may block producers. `ringmain cluster health` on their leaders lists the nodes that are not in the ISR: start those that are down, free space on full disks, and wait for those that are catching up. Do not stop another node until then."
       - alert: RingmainCopiesLeaveOften
         expr: max by (instance) (changes(ringmain_copies_left_sync_total[30m])) > 5
         labels:
           severity: warning
         annotations:
-          summary: "Copies of partitions that {{ $labels.instance }} leads have left the in-sync set {{ $value }} times in half an hour"
-          description: "Each time, new records are on fewer nodes for a while. Unless you are restarting many nodes, one of them keeps failing, or its disk or network is too slow. `ringmain cluster health` on this host names it while it is behind; then read its log, and run `ringmain tune check --dir DIR` there."
+          summary: "The ISR of partitions led by {{ $labels.instance }} shrank {{ $value }} times in 30 minutes"
+          description: "Each time, new records temporarily have fewer replicas. Unless you are restarting many nodes, one node keeps failing or has a slow disk or network. `ringmain cluster health` on this host identifies it while it lags; then read its log and run `ringmain tune check --dir DIR` there."
       - alert: RingmainCatchingUp
         expr: sum by (instance) (ringmain_partitions_catching_up) > 0
         for: 30m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has lacked records of other nodes for half an hour, now in {{ $value }} of its partitions"
-          description: "Clients are served by the other nodes. Stop none of those before this one has all records: `ringmain cluster health --wait 600` on its host waits for that. If the number does not fall, raise `--catch-up-rate` on the other nodes. See docs/configuration.md#broker."
+          summary: "{{ $labels.instance }} has been catching up for 30 minutes, currently in {{ $value }} of its partitions"
+          description: "The other nodes serve clients. Do not stop any of them until this node is in sync: `ringmain cluster health --wait 600` on its host waits for that. If the number does not fall, raise `--catch-up-rate` on the other nodes. See docs/configuration.md#broker."
       - alert: RingmainConsumersLag
         expr: sum by (consumergroup, topic) (max by (consumergroup, topic, partition) (kafka_consumergroup_lag)) > 10000
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.consumergroup }} is {{ $value }} records behind in {{ $labels.topic }}"
-          description: "Its consumers see new records late, and miss those that expire before they are read. `ringmain group explain {{ $labels.consumergroup }}` says why, and what to do."
+          summary: "{{ $labels.consumergroup }} has a consumer lag of {{ $value }} records in {{ $labels.topic }}"
+          description: "Its consumers receive new records late, and miss any that expire before they are read. `ringmain group explain {{ $labels.consumergroup }}` shows the cause and suggests a fix."
       - alert: RingmainDiskFull
         expr: max by (instance) (ringmain_disk_full) > 0
         labels:
           severity: critical
         annotations:
-          summary: "The disk of {{ $labels.instance }} is full: it takes no records until there is room"
-          description: "Producers get errors, unless other nodes with room can lead its partitions. Reading goes on. Look for other files that fill the disk (`df -h`, `df -i`), or let old records go: `ringmain topic alter NAME --set retention.ms=3600000` keeps those of the last hour. The broker needs no restart."
+          summary: "The disk of {{ $labels.instance }} is full: it rejects writes until space is freed"
+          description: "Producers get errors, unless other nodes with free space can lead its partitions. Reads continue. Check for other files that fill the disk (`df -h`, `df -i`), or reduce retention: `ringmain topic alter NAME --set retention.ms=3600000` keeps the last hour. The broker needs no restart."
       - alert: RingmainDiskFilling
         expr: 1 - ringmain_storage_disk_free_bytes / ringmain_storage_disk_total_bytes > 0.8
         for: 5m
@@ -161,28 +161,28 @@ groups:
           severity: warning
         annotations:
           summary: "The disk of {{ $labels.instance }} is {{ $value | humanizePercentage }} full"
-          description: "Clients notice nothing yet; a full disk takes no records. Make room, or keep fewer records: `ringmain topic alter NAME --set retention.ms=86400000` keeps those of the last day. See docs/operations.md#memory-and-disk."
+          description: "Clients are not affected yet, but a full disk rejects writes. Free space or reduce retention: `ringmain topic alter NAME --set retention.ms=86400000` keeps the last day. See docs/operations.md#memory-and-disk."
       - alert: RingmainConnectionsNearLimit
         expr: max by (instance) (ringmain_node_connections / ringmain_node_connections_limit) > 0.8 or max by (instance) (ringmain_connections / ringmain_connections_limit) > 0.8
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of the connections that it, or one of its shards, takes"
-          description: "At the limit new clients are refused, the command line too. Use the console then: `--connections-max` does not hold for it. `ss -tn` on its host shows where they come from: look for programs that make a client for each request. Else raise `--connections-max`, or the limit of open files. See docs/configuration.md#connections."
+          summary: "{{ $labels.instance }} is at {{ $value | humanizePercentage }} of its node or shard connection limit"
+          description: "At the limit, new clients are rejected, including the command line; the console is exempt from `--connections-max`. `ss -tn` on the host shows where connections come from: look for programs that create a client per request. Otherwise raise `--connections-max` or the open file limit. See docs/configuration.md#connections."
       - alert: RingmainProducersHeldBack
         expr: sum by (instance) (rate(ringmain_produces_held_back_total[5m])) > 1
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} holds producers back: the disk is slower than they are"
-          description: "Produce requests wait for up to 5 s, and fail after that. `ringmain tune check --dir DIR` on its host lists what slows the disk down, and how to change it. If it lists nothing, the load needs a faster disk."
+          summary: "{{ $labels.instance }} is applying backpressure: the disk cannot keep up with producers"
+          description: "Produce requests wait for up to 5 s and then fail. `ringmain tune check --dir DIR` on its host lists settings that slow the disk down, and how to change them. If it lists none, the load needs a faster disk."
       - alert: RingmainProduceSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(ringmain_produce_request_latency_seconds_bucket[5m]))) > 0.1
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: "One in a hundred produce requests to {{ $labels.instance }} takes {{ $value | humanizeDuration }}"
-          description: "Producers that wait for each answer slow down. `ringmain cluster info --stages` on its host shows in which stage requests spend that time, and `ringmain tune check --dir DIR` what on the host costs latency, and how to change it."
+          summary: "The p99 produce latency of {{ $labels.instance }} is {{ $value | humanizeDuration }}"
+          description: "Producers that wait for each response slow down. On its host, `ringmain cluster info --stages` breaks the latency down by stage, and `ringmain tune check --dir DIR` lists host settings that add latency and how to change them."

@@ -1,4 +1,4 @@
-// The console: which page is shown.
+// The console's router.
 
 import { ask, h } from "./lib.js";
 import { greet, login } from "./login.js";
@@ -21,7 +21,7 @@ const main = document.getElementById("main");
 let shown = new AbortController();
 
 async function show(first = false) {
-  // What the last page follows ends with it.
+  // Cancel the previous page's requests and streams.
   shown.abort();
   shown = new AbortController();
   const { signal } = shown;
@@ -40,13 +40,13 @@ async function show(first = false) {
     await page(content, signal, ...pieces);
   } catch (error) {
     if (signal.aborted) return;
-    content.replaceChildren(h("h1", {}, name ?? "Nothing here"), h("p", { class: "wrong", role: "alert" }, error.message));
+    content.replaceChildren(h("h1", {}, name ?? "Not found"), h("p", { class: "wrong", role: "alert" }, error.message));
   }
-  // Whoever follows a link by keyboard goes on in the page.
+  // Move keyboard focus into the new page.
   if (!first && !signal.aborted) main.focus();
 }
 
-/** Begins anew, as whoever has logged in or out. */
+/** Renders the console for the current user, at startup and after a login or logout. */
 function enter(first = false) {
   greet(() => enter(), demand);
   show(first);
@@ -55,7 +55,7 @@ function enter(first = false) {
   }).catch(() => {});
 }
 
-/** Shows the page to log in instead of any other. */
+/** Replaces the current page with the login form. */
 function demand() {
   if (main.querySelector(".login")) return;
   shown.abort();

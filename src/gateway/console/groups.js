@@ -1,12 +1,12 @@
-// Consumer groups: how far each is, who is in it, and why it lags.
+// Consumer groups: offsets, members and consumer lag.
 
 import { ask, counted, dialog, field, h, notice, number, path, table, time, utc, watch } from "./lib.js";
 
-/** Groups whose lag is asked for, one after the other: names of groups come from clients, and may be many. */
+/** Maximum number of groups whose lag is fetched, one request each. Clients can create any number of groups. */
 const LOOKED_AT = 100;
-/** How often that is done. */
+/** Refresh interval. */
 const EVERY_MS = 5000;
-/** Rows of a table; a browser stands still over a hundred thousand. */
+/** Maximum table rows; a hundred thousand would freeze the browser. */
 const SHOWN = 1000;
 
 const lagging = (lag) => (lag > 0 ? h("span", { class: "bad" }, number(lag)) : number(lag));
@@ -28,12 +28,12 @@ export async function groups(content, signal) {
     const shown = rows.length < found.length ? `${rows.length} of ${found.length}` : `${found.length}`;
     list.replaceChildren(known.length === 0
       ? h("p", { class: "quiet" }, "There are no consumer groups yet.")
-      : table(`Groups: ${shown}`, ["Name", "State", ">Consumers", ">Records to read"], rows));
+      : table(`Groups: ${shown}`, ["Name", "State", ">Consumers", ">Lag"], rows));
   };
   const measure = async () => {
     for (const { group } of wanted().slice(0, LOOKED_AT)) {
       if (signal.aborted) return;
-      // It may be gone by now; the list says so soon.
+      // The group may have been deleted; the next list update removes it.
       const found = await ask(path`/v1/groups/${group}`, "GET", undefined, signal).catch(() => undefined);
       if (found) lags.set(group, found.lag);
     }
@@ -60,21 +60,21 @@ export async function group(content, signal, name) {
   const silence = h("p", { class: "wrong", role: "status" });
   const body = h("div");
   const findings = h("div");
-  const seek = () => dialog(`Let ${name} go on elsewhere`, [
-    h("p", {}, "Its consumers have to be stopped. What lies between is read again, or never."),
-    field("Topic, or nothing for all that it reads", h("input", { name: "topic", autocomplete: "off" })),
-    field("Go on at: start, end, an offset, or -10 for ten records before the end", h("input", { name: "to", pattern: "start|end|-?[0-9]+", autocomplete: "off" })),
-    field("Or at a time, UTC", h("input", { name: "time", type: "datetime-local", step: 1 })),
-  ], "Go on there", async (form) => {
+  const seek = () => dialog(`Reset offsets of ${name}`, [
+    h("p", {}, "Stop the group's consumers first. Records between the old and new offsets are redelivered or skipped."),
+    field("Topic (empty for all of the group's topics)", h("input", { name: "topic", autocomplete: "off" })),
+    field("Reset to: start, end, an offset, or -10 for ten records before the end", h("input", { name: "to", pattern: "start|end|-?[0-9]+", autocomplete: "off" })),
+    field("Or to a time, UTC", h("input", { name: "time", type: "datetime-local", step: 1 })),
+  ], "Reset offsets", async (form) => {
     const topic = form.get("topic") || null;
     const place = form.get("time") ? { time_ms: utc(form.get("time")) } : { to: form.get("to") };
-    if (!form.get("time") === !form.get("to")) throw new Error("Say where, or at what time.");
+    if (!form.get("time") === !form.get("to")) throw new Error("Enter either a position or a time.");
     const moved = await ask(`${address}/seek`, "POST", { ...place, topic });
-    notice(`Moved in ${counted(moved.partitions.length, "partition")}.`);
+    notice(`Reset the offsets of ${counted(moved.partitions.length, "partition")}.`);
   });
   const remove = () => dialog(`Delete ${name}?`, [
-    h("p", {}, "How far it is goes with it: consumers that come back begin anew."),
-    field(`Type ${name} to go on`, h("input", { name: "name", required: true, autocomplete: "off" })),
+    h("p", {}, "Its committed offsets are deleted too, so returning consumers start as a new group."),
+    field(`Type ${name} to confirm`, h("input", { name: "name", required: true, autocomplete: "off" })),
   ], "Delete the group", async (form) => {
     if (form.get("name") !== name) throw new Error("That is not its name.");
     await ask(address, "DELETE");
@@ -92,15 +92,15 @@ export async function group(content, signal, name) {
     const partitions = [...found.partitions].sort((one, other) => (other.lag ?? 0) - (one.lag ?? 0));
     const scrolled = [...body.querySelectorAll(".scroll")].map((element) => element.scrollLeft);
     body.replaceChildren(
-      h("dl", { class: "facts" }, fact("State", found.state), fact("Consumers", number(found.members.length)), fact("Records to read", lagging(found.lag))),
+      h("dl", { class: "facts" }, fact("State", found.state), fact("Consumers", number(found.members.length)), fact("Lag", lagging(found.lag))),
       found.members.length
-        ? table("Consumers", ["Member", "Client", "Host", ">Partitions", ">Silent for"], found.members.map((member) => [
+        ? table("Consumers", ["Member", "Client", "Host", ">Partitions", ">Since last contact"], found.members.map((member) => [
           member.instance ?? member.member, member.client, member.host, number(member.partitions.length), `${Math.round(member.silent_ms / 1000)} s`,
         ]))
-        : h("p", { class: "quiet" }, "No consumer is there."),
+        : h("p", { class: "quiet" }, "The group has no active consumers."),
       h("h2", {}, "Partitions"),
-      table(partitions.length > SHOWN ? `The ${SHOWN} of ${number(partitions.length)} with most to read` : "With most to read first",
-        ["Topic", ">Partition", ">Reads next", ">Ends at", ">To read", "Waits since, UTC"], partitions.slice(0, SHOWN).map((place) => [
+      table(partitions.length > SHOWN ? `The ${SHOWN} of ${number(partitions.length)} with the highest lag` : "Highest lag first",
+        ["Topic", ">Partition", ">Committed offset", ">End offset", ">Lag", "Oldest unread, UTC"], partitions.slice(0, SHOWN).map((place) => [
           h("a", { href: path`#/topics/${place.topic}` }, place.topic), String(place.partition), String(place.committed_offset ?? "–"),
           String(place.end_offset ?? "?"), place.lag === null ? "?" : lagging(place.lag), place.waits_since_ms === null ? "–" : time(place.waits_since_ms),
         ])),
@@ -108,7 +108,7 @@ export async function group(content, signal, name) {
     body.querySelectorAll(".scroll").forEach((element, place) => { element.scrollLeft = scrolled[place] ?? 0; });
   };
   content.append(h("h1", {}, name), silence, findings,
-    h("div", { class: "row" }, h("button", { click: seek }, "Go on elsewhere"), h("button", { class: "danger", click: remove }, "Delete the group")), body);
+    h("div", { class: "row" }, h("button", { click: seek }, "Reset offsets"), h("button", { class: "danger", click: remove }, "Delete the group")), body);
   show(await ask(address, "GET", undefined, signal));
   await explain();
   const timer = setInterval(() => document.hidden || explain().catch(() => {}), EVERY_MS);

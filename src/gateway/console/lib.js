@@ -1,6 +1,6 @@
-// What every page needs: elements, numbers, requests and streams. Text goes into pages as text, never as markup.
+// Shared helpers for elements, formatting, requests and streams. Text is always inserted as text, never as markup.
 
-/** An element: `h("a", { href }, "text", child)`; functions in its properties are listeners. */
+/** Creates an element: `h("a", { href }, "text", child)`; function-valued properties become event listeners. */
 export function h(name, properties = {}, ...children) {
   const element = document.createElement(name);
   for (const [key, value] of Object.entries(properties)) {
@@ -14,7 +14,7 @@ export function h(name, properties = {}, ...children) {
 
 export const number = (value) => (value === null || value === undefined ? "–" : Math.round(value).toLocaleString("en"));
 
-/** So many things, whose name takes an s where they are several. */
+/** Formats a count with its noun, pluralized with an s. */
 export const counted = (count, name) => `${number(count)} ${name}${count === 1 ? "" : "s"}`;
 
 export function rate(value) {
@@ -38,28 +38,28 @@ export function micros(value) {
 export function time(milliseconds) {
   if (milliseconds < 0) return "–";
   const date = new Date(milliseconds);
-  // A producer that counts nanoseconds gives times that no Date holds.
+  // A timestamp in nanoseconds is out of range for Date.
   return Number.isNaN(date.getTime()) ? String(milliseconds) : date.toISOString().replace("T", " ").replace("Z", "");
 }
 
-/** The milliseconds of a field with date and time, which is meant as tables show them. */
+/** Parses a datetime-local field as UTC, the time zone of the tables, into milliseconds. */
 export const utc = (text) => new Date(`${text}Z`).getTime();
 
-/** A path from pieces that may hold anything. */
+/** A template tag that URL-encodes the interpolated values. */
 export const path = (strings, ...pieces) => strings.reduce((all, part, place) => all + encodeURIComponent(pieces[place - 1]) + part);
 
-/** A query from parameters; those that are empty are left out. */
+/** Builds a query string, omitting empty parameters. */
 export function query(parameters) {
   const given = Object.entries(parameters).filter(([, value]) => value !== "" && value !== null && value !== undefined);
   return given.length ? `?${new URLSearchParams(given)}` : "";
 }
 
-/** An address of the broker as a browser reaches it: a proxy may have put the console below a path of its own. */
+/** Resolves an API path relative to the console, which a proxy may serve under a path prefix. */
 const reached = (address) => new URL(`..${address}`, import.meta.url);
 
-/** Asks for something; what went wrong is an Error in the broker's words. */
+/** Sends a request. On failure, throws an Error with the broker's message. */
 export async function ask(address, method = "GET", body = undefined, signal = undefined) {
-  // No page of another site can send this one: a proxy may have changed the host by which the broker would know them.
+  // Cross-site pages cannot send this header. The broker cannot rely on Host to detect them, as a proxy may rewrite it.
   const headers = { "ringmain-console": "1" };
   if (body !== undefined) headers["content-type"] = "application/json";
   const text = body === undefined ? undefined : JSON.stringify(body);
@@ -68,24 +68,24 @@ export async function ask(address, method = "GET", body = undefined, signal = un
     response = await fetch(reached(address), { method, headers, body: text, signal });
   } catch (error) {
     if (error.name === "AbortError") throw error;
-    throw new Error("the broker does not answer");
+    throw new Error("the broker is not responding");
   }
   const document = await response.json().catch(() => undefined);
-  // Whoever has just tried is told on the page where he is.
+  // A failed login attempt is reported in the login form itself.
   if (response.status === 401 && !(address === "/session" && method === "POST")) dispatchEvent(new Event("login"));
-  if (!response.ok) throw Object.assign(new Error(document?.detail ?? `the broker answered with ${response.status}`), { status: response.status });
-  if (document === undefined) throw new Error("the answer did not arrive whole");
+  if (!response.ok) throw Object.assign(new Error(document?.detail ?? `the broker responded with ${response.status}`), { status: response.status });
+  if (document === undefined) throw new Error("the response was incomplete");
   return document;
 }
 
 /**
- * Follows a stream while the page is shown and `signal` lets it. Browsers have six connections to a host, over all its
- * tabs, so a tab that nobody sees holds none. Where events have ids it goes on behind the last one, and begins behind `last`.
+ * Follows an event stream while the page is visible and `signal` is not aborted. Browsers allow six connections per host across
+ * all tabs, so a hidden tab holds none. If events have ids, the stream starts after `last` and resumes after the latest one.
  */
 export function watch(address, signal, take, tell = () => {}, last = "") {
   let source;
   const open = () => {
-    // A browser names the last event itself only where it has lost the connection, not where another one is opened.
+    // Browsers send Last-Event-ID only when they reconnect, not for a new EventSource.
     const opened = new EventSource(reached(last ? `${address}${address.includes("?") ? "&" : "?"}after=${last}` : address));
     source = opened;
     source.onopen = () => tell("");
@@ -95,11 +95,11 @@ export function watch(address, signal, take, tell = () => {}, last = "") {
       take(JSON.parse(event.data));
     };
     source.onerror = () => {
-      tell("The broker does not answer: waiting for it.");
+      tell("The broker is not responding. Retrying.");
       if (opened.readyState !== EventSource.CLOSED) return;
-      // After an answer that is an error, as of a proxy while the broker starts, browsers do not try again themselves.
+      // Browsers do not reconnect after an error response, such as a proxy's while the broker starts.
       const again = () => setTimeout(() => source === opened && follow(), 3000);
-      // Nor do they say which error it was. What somebody may not see is not asked for over and over.
+      // They also hide the status, so fetch it separately and stop retrying on 403.
       ask(address, "GET", undefined, signal).then(again, (error) => error.status === 403 ? tell(error.message) : again());
     };
     source.addEventListener("problem", (event) => tell(JSON.parse(event.data).detail));
@@ -114,32 +114,32 @@ export function watch(address, signal, take, tell = () => {}, last = "") {
   follow();
 }
 
-/** Says something for a while, to screen readers too. */
+/** Shows a temporary notice, which screen readers also announce. */
 export function notice(text, wrong = false) {
   const element = h("div", { class: wrong ? "notice wrong" : "notice" }, text);
   document.getElementById("notices").append(element);
   setTimeout(() => element.remove(), wrong ? 12000 : 5000);
 }
 
-/** By which column tables are sorted, by their columns: a page that follows something makes its tables anew all the time. */
+/** The sort order of each table, keyed by its columns, because live pages keep recreating their tables. */
 const sorted = new Map();
 
 const UNITS = { KiB: 2 ** 10, MiB: 2 ** 20, GiB: 2 ** 30, TiB: 2 ** 40, PiB: 2 ** 50, ms: 1000, s: 1e6 };
 
-/** What a cell counts for: a number with its unit, or its text. */
+/** A cell's sort key: its number scaled by its unit, or else its text. */
 function worth(row, place) {
   const text = row.children[place].textContent;
   const found = /^(-?[\d,]+(?:\.\d+)?)(?: ([A-Za-zµ]+)\b.*)?$/.exec(text);
   return found ? Number(found[1].replaceAll(",", "")) * (UNITS[found[2]] ?? 1) : text;
 }
 
-/** Numbers come before texts. */
+/** Numbers sort before text. */
 function compare(one, other) {
   if (typeof one !== typeof other) return typeof one === "number" ? -1 : 1;
   return typeof one === "number" ? one - other : one.localeCompare(other, "en", { numeric: true });
 }
 
-/** A table in a frame of its own that scrolls; `columns` are texts, with `>` in front aligned to the right. A click on one sorts by it. */
+/** A scrollable, sortable table. `columns` are the headings; a leading `>` aligns a column to the right. */
 export function table(caption, columns, rows) {
   const name = columns.join();
   const right = columns.map((column) => column.startsWith(">"));
@@ -172,7 +172,7 @@ export function table(caption, columns, rows) {
 /** A field with its label. */
 export const field = (label, input) => h("label", {}, label, input);
 
-/** A form in a dialog; `act` gets its fields, and what it throws is shown there. */
+/** A form in a dialog; `act` receives the form data, and its errors are shown in the dialog. */
 export function dialog(title, fields, action, act, danger = false) {
   const wrong = h("p", { class: "wrong", role: "alert" });
   const button = h("button", { class: danger ? "danger" : "main", type: "submit" }, action);

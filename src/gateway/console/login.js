@@ -1,10 +1,10 @@
-// Who is at the console: a page to log in, and a button to log out.
+// The login form, the current user and the logout button.
 
 import { ask, field, h } from "./lib.js";
 
 const person = document.getElementById("person");
 
-/** A form to log in; `enter` follows when that has worked. */
+/** Shows the login form, and calls `enter` on success. */
 export function login(content, enter) {
   const wrong = h("p", { class: "wrong", role: "alert" });
   const button = h("button", { class: "main", type: "submit" }, "Log in");
@@ -28,14 +28,14 @@ export function login(content, enter) {
   name.focus();
 }
 
-/** Says who is logged in. `left` follows when somebody has logged out, and `demand` when somebody wants to log in. */
+/** Shows the current user. Calls `left` after a logout, and `demand` when the login button is clicked. */
 export async function greet(left, demand) {
   const { user, can_log_in, has_session } = await ask("/session").catch(() => ({}));
   const out = async () => {
     await ask("/session", "DELETE").catch(() => {});
     left();
   };
-  // A certificate may name somebody as well, who can log in as somebody else.
+  // A user authenticated by certificate has no session, and can still log in as another user.
   const button = has_session ? h("button", { type: "button", click: out }, "Log out") : can_log_in && h("button", { type: "button", click: demand }, "Log in");
   person.replaceChildren(...[user && h("span", { class: "quiet" }, user), button].filter(Boolean));
 }

@@ -1,11 +1,11 @@
-// How the node is, and what it does now.
+// The node's health and current traffic.
 
 import { ask, bytes, counted, h, micros, number, rate, table, path, watch } from "./lib.js";
 
-/** Seconds that a chart shows. */
+/** Time span of a chart, in seconds. */
 const SHOWN = 60;
 
-/** A number, and how it was in the last minute. */
+/** A value with a sparkline of the last minute. */
 function tile(name) {
   const value = h("strong", {}, "–");
   const chart = document.createElementNS("http://www.w3.org/2000/svg", "svg");
@@ -27,7 +27,7 @@ function tile(name) {
   return { element: h("li", { class: "tile" }, h("h2", {}, name), value, chart), show };
 }
 
-/** What is the matter with a hot partition, its keys, and what helps. */
+/** Describes a hot partition, its busiest keys and the remedies. */
 function heat(busy) {
   const keys = (busy.keys ?? []).map((key) => [key.words, `${number(100 * key.share)} %`]);
   return h("section", {},
@@ -40,7 +40,7 @@ function heat(busy) {
 export async function overview(content, signal) {
   const state = h("p", {}, "…");
   const silence = h("p", { class: "wrong", role: "status" });
-  const names = ["Records a second", "Written a second", "Produce latency, median", "Produce latency, 99th percentile"];
+  const names = ["Records per second", "Written per second", "Produce latency, median", "Produce latency, 99th percentile"];
   const tiles = names.map(tile);
   const busiest = h("div");
   const hot = h("div");
@@ -65,10 +65,10 @@ export async function overview(content, signal) {
     tiles[2].show(rates.produce_p50_us, micros(rates.produce_p50_us));
     tiles[3].show(rates.produce_p99_us, micros(rates.produce_p99_us));
     const topics = [...rates.topics].sort((one, other) => other.records_per_second - one.records_per_second || other.records - one.records);
-    if (rates.records_per_second === null) return busiest.replaceChildren(h("p", { class: "quiet" }, "There are too many partitions to look at each."));
+    if (rates.records_per_second === null) return busiest.replaceChildren(h("p", { class: "quiet" }, "There are too many partitions to show rates per topic."));
     busiest.replaceChildren(topics.length === 0
       ? h("p", { class: "quiet" }, "There are no topics yet. ", h("a", { href: "#/topics" }, "Create one"), ".")
-      : table("By records a second", ["Topic", ">Records a second", ">Records"], topics.slice(0, 8).map((topic) => [
+      : table("By records per second", ["Topic", ">Records per second", ">Records"], topics.slice(0, 8).map((topic) => [
         h("a", { href: path`#/topics/${topic.name}` }, topic.name), rate(topic.records_per_second), number(topic.records),
       ])));
   }, (words) => { silence.textContent = words; });

@@ -1,13 +1,13 @@
-// Records of a topic: looked up, followed as they come, looked into, saved, and produced.
+// A topic's records: search, live tail, details, download and produce.
 
 import { ask, counted, dialog, field, h, notice, number, path, query, time, utc, watch } from "./lib.js";
 
-/** Records that a page shows; older ones make way. */
+/** Records per page. The live tail drops older ones. */
 const SHOWN = 200;
-/** Partitions that the broker reads for one request. */
+/** Maximum number of partitions that the broker reads for one request. */
 const READ_AT_ONCE = 1000;
 
-/** Partitions that are asked for older records at once; of more of them one is to be chosen. */
+/** Maximum number of partitions to query for older records. With more, the user must select one. */
 const ASKED_AT_ONCE = 50;
 
 const isBinary = (content) => content !== null && typeof content === "object";
@@ -18,7 +18,7 @@ function line(content) {
   return isBinary(content) ? `base64 ${content.base64}` : content;
 }
 
-/** The same laid out where it is JSON. Only the space between its words changes: numbers, and names that come twice, stay. */
+/** Pretty-prints content if it is JSON. Only whitespace changes, so number formats and duplicate keys are preserved. */
 function laidOut(content) {
   if (content === null || isBinary(content)) return line(content);
   try {
@@ -40,7 +40,7 @@ function laidOut(content) {
       depth -= 1;
       return begin() + word;
     }
-    // Nothing in brackets, or space.
+    // Empty brackets, or whitespace.
     return word.replace(/\s+/g, "");
   });
 }
@@ -64,7 +64,7 @@ export function records(body, signal, name, topic) {
   const sinceField = field("Time, UTC", since);
   let shown = [];
   let next = {};
-  /** Of the newest: the first offset that was looked at in each partition. */
+  /** When showing the newest records: the lowest offset scanned in each partition. */
   let oldest = new Map();
   let follow = new AbortController();
   signal.addEventListener("abort", () => follow.abort());
@@ -100,13 +100,13 @@ export function records(body, signal, name, topic) {
     row.after(h("tr", { class: "open" }, h("td", { colspan: 4 },
       h("h3", {}, "Key"), h("pre", {}, laidOut(record.key)), h("h3", {}, "Value"), h("pre", {}, laidOut(record.value)),
       headers && [h("h3", {}, "Headers"), h("pre", {}, headers)],
-      h("p", {}, h("button", { click: () => produce(record) }, "Produce one like this")))));
+      h("p", {}, h("button", { click: () => produce(record) }, "Produce a similar record")))));
   }
 
-  /** From a place in each partition, or as the form says. */
+  /** Loads records from the given offset of each partition, or else as the form specifies. */
   async function load(places) {
     more.disabled = true;
-    // Whoever looks for something else meanwhile wants no records of before.
+    // A new search aborts this one.
     const asked = follow.signal;
     const newest = from.value === "newest";
     const found = [];
@@ -120,7 +120,7 @@ export function records(body, signal, name, topic) {
         const partitions = partition.value === "" ? topic.partitions.length : 1;
         const each = Math.ceil(SHOWN / partitions);
         const place = { newest: { offset: -each }, start: { offset: "start" }, offset: { offset: offset.value }, time: { time_ms: since.value && utc(since.value) } }[from.value];
-        // Of the newest all have to come: which ones are that is seen only then.
+        // Finding the newest records requires the candidates of every partition.
         found.push(await ask(address + query({ ...filters(), ...place, limit: newest ? each * partitions : SHOWN }), "GET", undefined, asked));
       }
     } catch (error) {
@@ -144,7 +144,7 @@ export function records(body, signal, name, topic) {
     more.disabled = false;
     const isFiltered = [key, value, header].some((input) => input.value);
     state.textContent = newest && isFiltered
-      ? `${number(shown.length)} found among the newest; begin at the first to search all.`
+      ? `${number(shown.length)} found among the newest; start at the first record to search all.`
       : `${counted(shown.length, "record")}${left && !newest ? ", and there are more" : ""}.`;
   }
 
@@ -155,7 +155,7 @@ export function records(body, signal, name, topic) {
     more.hidden = older().length === 0 || older().length > ASKED_AT_ONCE;
   }
 
-  /** As many records again that stand before those that are shown, in each partition. */
+  /** Loads the previous page of records from each partition. */
   async function loadOlder() {
     more.disabled = true;
     const asked = follow.signal;
@@ -185,7 +185,7 @@ export function records(body, signal, name, topic) {
     return live.checked ? goOn() : load();
   }
 
-  /** Shows each record that comes from now on, also those that come while nobody sees the page. */
+  /** Shows every new record, including those that arrive while the page is hidden. */
   async function goOn() {
     const asked = follow.signal;
     state.textContent = "";
@@ -216,13 +216,13 @@ export function records(body, signal, name, topic) {
     const [binaryKey, binary] = [like?.key, like?.value].map((content) => (isBinary(content) ? content : undefined));
     dialog(`Produce to ${name}`, [
       binaryKey
-        ? h("p", {}, "The key is the same bytes as that of the record.")
-        : field("Key, or nothing", h("input", { name: "key", autocomplete: "off", value: text(like?.key) })),
+        ? h("p", {}, "The binary key is copied from the original record.")
+        : field("Key (optional)", h("input", { name: "key", autocomplete: "off", value: text(like?.key) })),
       binary
-        ? h("p", {}, "The value is the same bytes as that of the record.")
+        ? h("p", {}, "The binary value is copied from the original record.")
         : field("Value", h("textarea", { name: "value", rows: 8 }, laidOut(text(like?.value)))),
-      field("Headers, one name=value a line", h("textarea", { name: "headers", rows: 2 }, headers.map(({ name, value }) => `${name}=${value ?? ""}`).join("\n"))),
-      field("Partition, or nothing", h("input", { name: "partition", type: "number", min: 0, max: topic.partitions.length - 1 })),
+      field("Headers, one name=value per line", h("textarea", { name: "headers", rows: 2 }, headers.map(({ name, value }) => `${name}=${value ?? ""}`).join("\n"))),
+      field("Partition (optional)", h("input", { name: "partition", type: "number", min: 0, max: topic.partitions.length - 1 })),
     ], "Produce", async (form) => {
       const headers = form.get("headers").split("\n").filter((line) => line.includes("=")).map((line) => {
         const place = line.indexOf("=");
@@ -242,10 +242,10 @@ export function records(body, signal, name, topic) {
     look();
   };
   body.append(
-    h("form", { class: "row", submit }, field("Begin at", from), offsetField, sinceField, field("Partition", partition),
+    h("form", { class: "row", submit }, field("Start at", from), offsetField, sinceField, field("Partition", partition),
       field("Key contains", key), field("Value contains", value), field("Header, or name=text", header),
       h("button", { class: "main", type: "submit" }, "Search"), h("label", { class: "inline" }, live, "Follow")),
-    h("div", { class: "row" }, h("button", { click: () => produce() }, "Produce"), h("button", { click: save }, "Save what is shown")),
+    h("div", { class: "row" }, h("button", { click: () => produce() }, "Produce"), h("button", { click: save }, "Download these records")),
     state,
     h("div", { class: "scroll", tabindex: 0, role: "region", "aria-label": "Records" }, h("table", { class: "records" },
       h("thead", {}, h("tr", {}, [["Time, UTC", "time"], ["Partition / offset", "place"], ["Key", "key"], ["Value"]].map(([title, name]) => h("th", { scope: "col", class: name }, title)))), rows)),

@@ -1,4 +1,4 @@
-// All topics, and a new one.
+// The topic list, and topic creation.
 
 import { ask, bytes, dialog, field, h, notice, number, path, rate, settings, table, watch } from "./lib.js";
 
@@ -20,7 +20,7 @@ export async function topics(content, signal) {
     const shown = rows.length < found.length ? `${rows.length} of ${found.length}` : `${found.length}`;
     list.replaceChildren(known.length === 0
       ? h("p", { class: "quiet" }, "There are no topics yet.")
-      : table(`Topics: ${shown}`, ["Name", ">Partitions", ">Replicas", ">On disk", ">Records", ">Records a second"], rows));
+      : table(`Topics: ${shown}`, ["Name", ">Partitions", ">Replicas", ">On disk", ">Records", ">Records per second"], rows));
   };
   const load = async () => {
     known = (await ask(`/v1/topics${internal.checked ? "?internal=true" : ""}`, "GET", undefined, signal)).topics;
@@ -29,8 +29,8 @@ export async function topics(content, signal) {
   const create = () => dialog("New topic", [
     field("Name", h("input", { name: "name", required: true, maxlength: 249, pattern: "[a-zA-Z0-9._\\-]+", autocomplete: "off", title: "letters, digits, dots, underscores and hyphens" })),
     field("Partitions", h("input", { name: "partitions", type: "number", min: 1, max: 100000, value: 4, required: true })),
-    field("Replicas; 1 is the default: 3, or one on each node", h("input", { name: "replicas", type: "number", min: 1, value: 1, required: true })),
-    field("Settings, one name=value a line", h("textarea", { name: "settings", rows: 3, placeholder: "retention.ms=604800000" })),
+    field("Replication factor (1 selects the default: 3, or the number of nodes if smaller)", h("input", { name: "replicas", type: "number", min: 1, value: 1, required: true })),
+    field("Settings, one name=value per line", h("textarea", { name: "settings", rows: 3, placeholder: "retention.ms=604800000" })),
   ], "Create", async (form) => {
     const name = form.get("name");
     await ask("/v1/topics", "POST", {
@@ -42,13 +42,13 @@ export async function topics(content, signal) {
   });
   content.append(
     h("div", { class: "row" }, h("h1", {}, "Topics"), h("button", { class: "main", click: create }, "New topic")),
-    h("div", { class: "row" }, field("Search", search), h("label", { class: "inline" }, internal, "Internal topics, too")),
+    h("div", { class: "row" }, field("Search", search), h("label", { class: "inline" }, internal, "Show internal topics")),
     list,
   );
   await load();
   watch("/v1/cluster/rates", signal, (now) => {
     rates = new Map(now.topics.map((topic) => [topic.name, topic]));
-    // Topics may come and go elsewhere.
+    // Other clients may create or delete topics.
     if (!internal.checked && now.topics.length && now.topics.length !== known.length) load().catch(() => {});
     else show();
   });
